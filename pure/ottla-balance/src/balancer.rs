@@ -19,14 +19,14 @@ mod presence;
 use history::LoadHistory;
 use presence::BrokerPresence;
 
-/// Waiting times, as multiples of the balancer's interval: after a broker has started, and (next constant) for which bytes or
-/// traffic must stay uneven before anything moves.
+/// After a broker has started, the balancer waits this many of its intervals before it spreads replicas. The next constant is the
+/// number of intervals for which bytes or traffic must stay uneven before anything moves.
 const SETTLE_INTERVALS: i64 = 5;
 const WAIT_INTERVALS: i64 = 10;
 /// Once moves have begun, they continue until each broker is within this percentage of the mean bytes. It is tighter than the
 /// normal tolerance, so that a small change does not start them again.
 const BUSY_TOLERANCE_PERCENT: i64 = 8;
-/// Least time for a disk to free the space of a removed replica.
+/// The minimum time that the balancer allows a disk to free the space of a removed replica.
 const FREEING_MS_MIN: i64 = 10_000;
 
 /// The balancer's settings.
@@ -38,7 +38,7 @@ pub struct BalancerSettings {
     pub absent_ms: i64,
 }
 
-/// The decisions of one round.
+/// The decisions of one round, in which the balancer makes one plan and chooses the moves that begin now.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BalanceRound {
     pub begin: Vec<ProposedMove>,
@@ -56,8 +56,8 @@ pub struct Balancer {
     presence: BrokerPresence,
     history: LoadHistory,
     under_way: BTreeMap<(Str, i32), ProposedMove>,
-    /// The goals that carry over while moves continue: the disks being relieved, and the partitions that were already moved for
-    /// bytes.
+    /// The goals that carry over from one plan to the next while moves continue. They list the full disks that replicas are being
+    /// moved off, and the partitions that were already moved to even out bytes.
     goals: PlanGoals,
     /// The last time at which data was being moved off a full disk, and (next field) at which replicas were being spread.
     relieved_ms: i64,
@@ -79,7 +79,8 @@ impl Balancer {
         self.presence.observe(now_ms, brokers);
     }
 
-    /// Makes a plan, and chooses the moves that begin now. `view` has the brokers' loads, and `notes` come from the same reports.
+    /// Makes a plan, and chooses the moves that begin now. `view` has the disk and replica sizes that the brokers have reported,
+    /// and `notes` has the rest of the same reports, such as the traffic counters.
     pub fn round(
         &mut self,
         now_ms: i64,
@@ -143,7 +144,8 @@ impl Balancer {
         }
     }
 
-    /// The moves that need not wait. Sizes and rates fluctuate, so moves for them are due only if the imbalance lasts.
+    /// The planned moves that need not wait any longer. Sizes and traffic fluctuate, so a move that evens them out is due only
+    /// after the imbalance has lasted for some time.
     fn due<'a>(
         &mut self,
         now_ms: i64,
@@ -167,7 +169,7 @@ impl Balancer {
         let is_begun = self.spread_ms.is_some() || plan.moves.iter().any(has_reason);
         let moves_bytes = lasts(&mut self.uneven_bytes_ms, "bytes", is_begun);
         let moves_traffic = lasts(&mut self.uneven_traffic_ms, "traffic", false);
-        // The moves for less urgent goals assume that the moves for bytes are done, so they wait for those.
+        // The plan's less urgent moves assume that the moves that even out bytes are done, so they must wait for those moves.
         let is_due = |one: &&ProposedMove| match one.reason {
             MoveReason::Traffic { .. } => moves_bytes && moves_traffic,
             reason => moves_bytes || reason < MoveReason::Bytes,
@@ -196,7 +198,7 @@ impl Balancer {
         let planned = plan.moves.iter().filter(|one| !begin.contains(one));
         let moves = under_way.chain(planned.map(|one| ReportedMove::of(one, false)));
         let hindrances_total = plan.hindrances.len();
-        // List the disks first, because they are few and must survive the truncation.
+        // List the problems of disks before those of partitions, because they are few and must stay when the list is truncated.
         plan.hindrances.sort_by_key(|one| one.partition.is_some());
         plan.hindrances.truncate(ROWS_MAX);
         BalanceReport {

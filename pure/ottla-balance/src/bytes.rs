@@ -1,4 +1,12 @@
-//! Evens out the bytes on the brokers, and then their numbers of replicas. No topic becomes less evenly spread.
+//! Plans replica moves that give all brokers about the same number of bytes, and then about the same number of replicas. No move
+//! makes a topic less evenly spread over the brokers.
+//!
+//! The weight of a replica is the recent peak size of its partition in bytes, and the weight of a broker is the sum over its
+//! replicas. A broker is balanced if its weight is within the tolerance band around the mean. A copy is a replica that the plan
+//! creates on another broker, which must then fetch the whole partition; the search tries to plan few copies.
+//!
+//! `node` and `part` are the indexes of a broker and a partition in the `ClusterModel`. Its `takers` are the brokers that get an
+//! equal share: those that are up, are not slow, and keep their replicas.
 
 use std::collections::BTreeSet;
 
@@ -6,16 +14,18 @@ use crate::level::{LevelShares, Levelled};
 use crate::model::{ClusterModel, LIGHT_BYTES};
 use crate::moves::{MoveReason, MovedPartitions};
 
-/// Limit of replicas that one plan examines. The next plan continues the work.
+/// The search stops after it has examined about this many replicas for one plan. The next plan continues the work.
 const EFFORT_MAX: usize = 1_500_000;
-/// For a broker with at most this many replicas, the search compares all possible moves, with up to `THOROUGH_PARTNERS_MAX` other
-/// brokers. For a larger broker it takes the first useful move.
+/// For a broker with at most this many movable replicas, the search compares all possible moves with about `THOROUGH_PARTNERS_MAX`
+/// other brokers. For a broker with more replicas, it takes the first useful move.
 const THOROUGH_REPLICAS_MAX: usize = 100;
 const THOROUGH_PARTNERS_MAX: usize = 8;
-/// A swap considers this many replicas on each side of the ideal size.
+/// The ideal swap halves the difference in weight between two brokers. The search tries this many replicas just below the size that
+/// such a swap needs, and as many just above it.
 const NEIGHBOURS: usize = 8;
 
-/// The tolerance band: the mean weight of the brokers, and how far a broker may be from it without any move.
+/// The tolerance band: the `mean` weight of the brokers, and the `slack` by which a broker may differ from it and still be
+/// balanced.
 #[derive(Clone, Copy)]
 pub(crate) struct WeightBand {
     mean: i64,
@@ -30,29 +40,30 @@ impl WeightBand {
     }
 }
 
-/// A move of a replica from a heavy broker to a light one, or a swap in which a smaller replica moves back.
+/// One step of the search: the replica of partition `out` moves from the broker `heavy` to the broker `light`. In a swap, the
+/// smaller replica of partition `back` moves in the opposite direction.
 #[derive(Clone, Copy)]
 struct ByteStep {
     heavy: usize,
     light: usize,
     out: usize,
     back: Option<usize>,
-    /// The gain in evenness per copied replica.
+    /// How much closer the step brings the two brokers' weights, divided by the number of copies that it adds. Higher is better.
     worth: f64,
 }
 
 struct ByteSearch<'a, 'b> {
     model: &'a mut ClusterModel<'b>,
     band: WeightBand,
-    /// The partitions that each broker may give away, by weight.
+    /// For each broker, the weight and the index of each partition whose replica may be moved away from it.
     held: Vec<BTreeSet<(i64, usize)>>,
-    /// Pairs of brokers for which this sweep has found no useful move.
+    /// Pairs of brokers between which the current call of `sweep` has found no useful step.
     exhausted: BTreeSet<(usize, usize)>,
     effort: usize,
 }
 
-/// Brings all brokers into the tolerance band. Steps that only change which replicas are copied add no copy to the plan, so they
-/// continue down to half of the tolerance.
+/// Plans moves that bring all brokers into the tolerance band. If the plan already has moves, the search goes on until the brokers
+/// are within half of the tolerance, but only with steps that add no copy, such as moving another replica instead of a planned one.
 pub(crate) fn even_out(
     model: &mut ClusterModel<'_>,
     band: WeightBand,
@@ -75,12 +86,14 @@ pub(crate) fn even_out(
 }
 
 impl ByteSearch<'_, '_> {
+    /// The broker's weight minus the mean weight. It is negative for a broker below the mean.
     fn off(&self, node: usize) -> i64 {
         self.model.nodes[node].weight - self.band.mean
     }
 
-    /// Repeatedly improves the broker that is furthest from the mean, until no step improves any broker. Returns whether it made a
-    /// step.
+    /// Repeatedly takes the best step for the broker that is furthest from the mean, until all brokers are within `limit` of the
+    /// mean or have no useful step. Returns whether another sweep may help: this one has taken a step, and `EFFORT_MAX` is not
+    /// reached.
     fn sweep(&mut self, limit: i64) -> bool {
         let (mut open, mut has_helped) = (self.model.takers.clone(), false);
         self.exhausted.clear();
@@ -100,10 +113,13 @@ impl ByteSearch<'_, '_> {
         false
     }
 
+    /// Finds a step between the broker `worst` and another broker, starting with the broker whose weight differs most from it. The
+    /// step may add a copy only if `worst` is outside the tolerance band.
     fn best_for(&mut self, worst: usize) -> Option<ByteStep> {
         let (off, mut best) = (self.off(worst), None);
         let may_copy = off.abs() > self.band.slack;
-        // On a broker with many replicas, changing which single replicas are copied gains too little to be worth the search.
+        // This broker is within the tolerance band, so a step could only exchange one planned move for another. If the broker has
+        // many replicas, that changes its weight too little to be worth the search.
         if !may_copy && self.held[worst].len() > THOROUGH_REPLICAS_MAX {
             return None;
         }
@@ -132,6 +148,8 @@ impl ByteSearch<'_, '_> {
         best
     }
 
+    /// Finds a move of one replica from `heavy` to `light`. A thorough search rates all replicas. Otherwise it takes the first
+    /// useful one, starting at the size that would make the two brokers equal.
     fn single(
         &mut self,
         heavy: usize,
@@ -171,7 +189,7 @@ impl ByteSearch<'_, '_> {
         };
         let mut backs = Vec::new();
         for &(weight, part) in &self.held[light] {
-            // If no copy may be added, only a partition that already moves in this plan can be swapped.
+            // If the step must not add a copy, only a partition that the plan already moves can be swapped back.
             if (may_copy || model.parts[part].reason.is_some()) && model.allows(part, light, heavy)
             {
                 backs.extend(groups(part, light, heavy).map(|group| (group, weight, part)));
@@ -195,9 +213,11 @@ impl ByteSearch<'_, '_> {
         best
     }
 
-    /// Rates a step, or returns `None` if it is not useful. A step that adds a copy must either bring both brokers into the
-    /// tolerance band, or gain clearly more than sizes fluctuate: it must not merely reverse the difference, or swap replicas of
-    /// nearly the same size.
+    /// Computes the `worth` of a step, or returns `None` if the step does not bring the two brokers' weights closer together.
+    ///
+    /// A step that adds a copy must also bring both brokers into the tolerance band, or else be a clear improvement. It is clear if
+    /// the net bytes moved are at least a fifth of the outgoing replica, and if the step does not nearly reverse the difference
+    /// between the brokers. Normal changes of partition sizes would soon cancel a smaller improvement.
     fn rated(&self, step: ByteStep, may_copy: bool) -> Option<ByteStep> {
         let ByteStep { heavy, light, .. } = step;
         let (out, back) = (&self.model.parts[step.out], step.back.map(|at| &self.model.parts[at]));
@@ -212,8 +232,9 @@ impl ByteSearch<'_, '_> {
         is_useful.then_some(ByteStep { worth, ..step })
     }
 
+    /// Adds the step's moves to the plan.
     fn take(&mut self, ByteStep { heavy, light, out, back, .. }: ByteStep) {
-        // A move that replaces a planned move of the same topic keeps that move's reason.
+        // If the swap takes back a move that was planned to spread the same topic, the new move does that job and gets its reason.
         let parts = &self.model.parts;
         let replaced = back.filter(|back| parts[*back].topic == parts[out].topic);
         let is_for_topic =
@@ -247,6 +268,8 @@ pub(crate) fn even_counts(model: &mut ClusterModel<'_>, band: WeightBand) {
     shares.level(&mut CountLevel { model, band }, &takers);
 }
 
+/// The rules by which `even_counts` moves replicas. A replica that is not empty moves only if that takes neither broker further
+/// than half of the tolerance from the mean weight.
 struct CountLevel<'a, 'b> {
     model: &'a mut ClusterModel<'b>,
     band: WeightBand,

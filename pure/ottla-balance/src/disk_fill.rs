@@ -4,10 +4,12 @@ use ottla_protocol::Str;
 
 use crate::view::DiskView;
 
-/// Disk usage in thousandths. If a disk is above `FULL`, replicas are moved off it until it is down to `RELIEVED`.
+/// Disk usage in thousandths of the disk's size. Once a disk is above `FULL`, replicas are moved off it until its usage is down to
+/// `RELIEVED`.
 pub(crate) const FULL: i64 = 800;
 pub(crate) const RELIEVED: i64 = 700;
-/// Moves that even out the brokers fill a disk at most up to here. The margin to `FULL` keeps them from making a disk full.
+/// Moves that even out the brokers normally fill a disk only up to this usage. The margin below `FULL` keeps them from making a
+/// disk full.
 const SPREAD_MAX: i64 = 760;
 /// A disk that is mostly filled by other files still accepts replicas, as long as its free space is at least this much and at least
 /// twice the size of its replicas.
@@ -21,9 +23,9 @@ pub(crate) struct DiskFill {
     /// Bytes that belong to no replica.
     pub(crate) other: i64,
     reserved: i64,
-    /// Bytes after all moves, with the present sizes.
+    /// The bytes in use after all planned moves, counting each replica with its current size.
     pub(crate) used: i64,
-    /// Bytes of the replicas after all moves, with their peak sizes.
+    /// The bytes of the replicas on this disk after all planned moves, counting each with its recent peak size.
     replicas_peak: i64,
     /// Bytes of replicas that move away. Their space is not free yet.
     pub(crate) departing: i64,
@@ -62,11 +64,11 @@ impl DiskFill {
         self.share_of(self.other + self.reserved + self.replicas_peak + more)
     }
 
-    /// Whether the disk can take a copy whose peak size is `peak_bytes`.
+    /// Whether the disk has room for a new replica whose peak size is `peak_bytes`.
     ///
-    /// A missing replica leaves a partition writable, but a full disk stops all of its partitions. So no goal, however urgent,
-    /// takes the last fifth of a disk. Sizes count with their peaks, because retention lets them fall and rise again. Replicas
-    /// that move away count until they are gone.
+    /// A missing replica leaves a partition writable, but a full disk stops all of its partitions. So no goal, however urgent, uses
+    /// the last fifth of a disk. Each replica counts with its peak size, because retention makes sizes fall and rise again.
+    /// Replicas that move away count until they are gone.
     fn has_room(&self, peak_bytes: i64) -> bool {
         let more = peak_bytes + self.departing;
         !self.is_exhausted && (self.peak_share(more) <= FULL || self.leaves_ample_space(more))

@@ -1,4 +1,4 @@
-//! Relieves full disks: first by moving replicas to the broker's other disks, then to other brokers.
+//! Plans moves that free space on full disks. Replicas move first to other disks of the same broker, and then to other brokers.
 
 use crate::disk_fill::{FULL, RELIEVED};
 use crate::model::{ClusterModel, ReplicaSlot};

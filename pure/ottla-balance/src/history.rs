@@ -1,8 +1,8 @@
-//! The figures that the balancer has collected over time. The active controller sends them in a tagged field of
-//! ListPartitionReassignments.
+//! The peak sizes and the traffic of partitions, which the balancer has collected over time. The active controller sends them in a
+//! tagged field of ListPartitionReassignments.
 //!
-//! `ottla cluster rebalance` plans with them, and so arrives at the controller's plan. With the sizes and the traffic of one
-//! moment it would find another one, and the two would undo each other's moves.
+//! `ottla cluster rebalance` uses them, so that it computes the same plan as the controller. With the sizes and the traffic of a
+//! single moment it would compute a different plan, and the command and the controller would undo each other's moves.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::view::{BalanceView, PartitionView};
 
-/// The figures of each topic's partitions. Partitions without any are left out.
+/// The peak size and the traffic of each topic's partitions. Partitions for which neither is known are left out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BalanceHistory {
@@ -39,7 +39,7 @@ impl BalanceHistory {
         BalanceHistory { topics: topics.collect() }
     }
 
-    /// Gives a view the controller's figures. Topics that the controller has not seen yet keep their own.
+    /// Copies the controller's peak sizes and traffic into the view. Topics that the controller has not seen yet stay unchanged.
     pub fn apply(&self, view: &mut BalanceView) {
         for (name, partitions) in &mut view.topics {
             let Some(known) = self.topics.get(name.as_str()) else { continue };

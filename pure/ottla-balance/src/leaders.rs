@@ -1,4 +1,5 @@
-//! Spreads leaders by changing the order of replicas, which copies nothing: first their numbers, then their traffic.
+//! Spreads preferred leaders over the brokers by reordering replica lists, which copies no data. It first evens out how many
+//! partitions each broker leads, and then the traffic of those partitions.
 
 use crate::level::{LevelShares, Levelled};
 use crate::model::ClusterModel;
@@ -6,10 +7,11 @@ use crate::moves::MoveReason;
 
 /// A broker whose leader traffic exceeds the mean by fewer bytes per second than this is never busy, whatever the ratio.
 const EXCESS_TRAFFIC_MIN: f64 = 100_000.0;
-/// A broker with more than `BUSY` times the mean traffic gives leaderships away, until it is down to `EASED` times the mean.
+/// A broker is busy if the partitions that it leads have more than `BUSY` times the mean traffic. It then gives leaderships away
+/// until it is down to `EASED` times the mean.
 const BUSY: f64 = 1.2;
 const EASED: f64 = 1.05;
-/// Limit of replicas that one plan examines for traffic. The next plan continues the work.
+/// The search for more even traffic stops after it has examined this many replicas for one plan. The next plan continues the work.
 const EFFORT_MAX: usize = 5_000_000;
 
 pub(crate) fn by_number(model: &mut ClusterModel<'_>) {
@@ -144,7 +146,8 @@ fn best_leader_swap(
             };
             let net = rate(out) - back.map_or(0.0, rate);
             let rest = led.rates[from] - led.rates[to] - net;
-            // Rates fluctuate, so a transfer must do more than reverse the difference, or swap partitions with equal traffic.
+            // Traffic fluctuates, so a small improvement is not worth a change of leaders. Skip a swap of partitions with nearly
+            // equal traffic, and a swap that nearly reverses the difference between the two brokers.
             if net.min(rest) > rate(out) / 5.0 && net * rest > best.0 {
                 best = (net * rest, Some((out, to, back)));
             }

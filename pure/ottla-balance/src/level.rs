@@ -1,5 +1,6 @@
-//! Evens out a count across brokers: the replicas of a topic, all replicas, or leaderships. Each step moves one from the broker
-//! with the most to a broker with at least two fewer, so there are few steps and the loop terminates.
+//! Evens out a count across brokers: the replicas of a topic, all replicas, or leaderships. Each step moves one replica or
+//! leadership from the broker with the highest count to a broker whose count is at least two lower, so the loop terminates. `node`
+//! and `part` are the indexes of a broker and a partition in the `ClusterModel`.
 
 use std::collections::VecDeque;
 
@@ -18,7 +19,7 @@ pub(crate) trait Levelled {
         0
     }
 
-    /// The groups that a partition may go to.
+    /// The groups of brokers (see `group`) to which the partition may move.
     fn groups(&self, _part: usize, _from: usize) -> impl Iterator<Item = usize> {
         std::iter::once(0)
     }
@@ -26,8 +27,8 @@ pub(crate) trait Levelled {
     /// The cost of moving a partition. The partition with the lowest cost is moved.
     fn move_cost(&self, part: usize, from: usize, to: usize) -> (i64, i64);
 
-    /// Breaks ties between brokers with equal counts: the one with the highest load gives, and the one with the lowest load
-    /// receives.
+    /// The broker's bytes and its number of replicas. They break ties between brokers with equal counts: the broker with the
+    /// highest value gives a partition away, and the broker with the lowest value receives it.
     fn load(&self, node: usize) -> (i64, usize);
 
     fn shift(&mut self, part: usize, from: usize, to: usize);
@@ -98,9 +99,9 @@ impl LevelShares {
         self.add(to, part, true);
     }
 
-    /// Searches breadth first for a chain of moves that ends at a broker with two fewer than `giver`; the brokers in between keep
-    /// their counts. If there is no such chain, returns the brokers that it has reached, because none of them can give anything
-    /// away.
+    /// Searches breadth first for a chain of moves from `giver` to a broker whose count is at least two lower. Each broker in
+    /// between receives one partition and gives another away, so its count stays the same. If there is no such chain, returns the
+    /// brokers that the search has reached, because none of them can give anything away.
     fn chain(
         &self,
         subject: &impl Levelled,

@@ -1,4 +1,5 @@
-//! The load that a broker reports: its answer to DescribeLogDirs, and a tagged field in it that Apache Kafka ignores.
+//! The load of a broker: the sizes of its disks and replicas, and its traffic. The broker reports it in its DescribeLogDirs
+//! response, partly in a tagged field that Apache Kafka ignores.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ pub struct BrokerLoad {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LoadNotes {
-    /// The broker's monotonic clock.
+    /// The time of the report on the broker's monotonic clock.
     pub clock_ms: u64,
     /// Replicas that are damaged: they lack records, or have records that the other replicas lack.
     pub damaged: Vec<(String, i32)>,
@@ -47,18 +48,18 @@ pub struct LedTopic {
 pub type TrafficByPartition = BTreeMap<String, BTreeMap<i32, u64>>;
 
 impl BrokerLoad {
-    /// The request for a broker that speaks this version.
+    /// The DescribeLogDirs request that asks a broker for its load, in this version of the API.
     pub fn question(version: i16) -> DescribeLogDirsRequest {
         let unknown_tagged_fields =
             Vec::from_iter((version >= VERSION_WITH_TAGS).then(LoadJson::question));
         DescribeLogDirsRequest { topics: None, unknown_tagged_fields }
     }
 
-    /// Reads the answer.
+    /// Reads the broker's DescribeLogDirs response.
     ///
     /// # Errors
-    /// If the broker refused to answer, or its tagged field cannot be read. The field cannot be ignored, because it may list
-    /// damaged replicas.
+    /// The response has an error, or its tagged field cannot be read. The field cannot be ignored, because it may list damaged
+    /// replicas.
     pub fn of(answer: DescribeLogDirsResponse) -> Result<BrokerLoad, String> {
         if answer.error_code != 0 {
             let code = ErrorCode::from_code_or_unknown(answer.error_code);

@@ -1,6 +1,9 @@
 //! `ClusterModel`: the cluster as it will be after the moves that are planned so far. The planner's passes change the model, and
 //! its difference from the real cluster (`BalanceView`) is the plan. Moves that are under way count as finished. Brokers ("nodes")
 //! and partitions ("parts") are identified by their indexes in the model.
+//!
+//! The weight of a replica is the recent peak size of its partition in bytes. A copy is a replica that the plan creates on another
+//! broker, which must then fetch the whole partition.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,16 +17,18 @@ use crate::view::{BalanceView, BrokerFuture, BrokerView, PartitionView, ReplicaV
 
 /// Sizes below this are negligible: such a difference between brokers is ignored, and such a replica counts as empty.
 pub(crate) const LIGHT_BYTES: i64 = 1 << 20;
-/// Replicas of topics with at most this many partitions are counted on demand, which bounds the memory.
+/// For a topic with at most this many partitions, the replicas on each broker are counted when needed and not stored. This bounds
+/// the memory.
 const COUNTED_PARTITIONS_MAX: usize = 4;
 
 pub(crate) struct ClusterModel<'a> {
     pub(crate) nodes: Vec<PlannedNode>,
-    /// The brokers that get equal shares of replicas. A slow broker is not among them, and keeps what it has.
+    /// The brokers that get equal shares of the replicas: those that are up, and are neither decommissioned nor absent. A slow
+    /// broker is not among them, and keeps the replicas that it has.
     pub(crate) takers: Vec<usize>,
     /// One broker of each rack.
     pub(crate) rack_nodes: Vec<usize>,
-    /// Some brokers that take replicas have a rack, and others have none yet.
+    /// True if some broker in `takers` has no rack.
     pub(crate) lacks_racks: bool,
     pub(crate) parts: Vec<PlacedPartition<'a>>,
     pub(crate) topics: Vec<PlacedTopic<'a>>,
@@ -36,7 +41,7 @@ pub(crate) struct PlannedNode {
     pub(crate) is_up: bool,
     pub(crate) is_slow: bool,
     pub(crate) future: BrokerFuture,
-    /// The total weight (size for balancing) of the broker's replicas, and (next field) their number.
+    /// The total weight of the broker's replicas in bytes. The next field is the number of these replicas.
     pub(crate) weight: i64,
     pub(crate) count: usize,
     /// The broker's disks. There is at least one.
@@ -46,7 +51,7 @@ pub(crate) struct PlannedNode {
 pub(crate) struct PlacedTopic<'a> {
     pub(crate) name: &'a Str,
     pub(crate) parts: Range<usize>,
-    /// Replicas on each broker. Empty for a small topic.
+    /// The number of the topic's replicas on each broker. Empty if the topic has at most `COUNTED_PARTITIONS_MAX` partitions.
     counts: Vec<u32>,
 }
 
@@ -54,7 +59,7 @@ pub(crate) struct PlacedPartition<'a> {
     pub(crate) view: &'a PartitionView,
     pub(crate) topic: usize,
     pub(crate) bytes: i64,
-    /// The size with which the partition counts when bytes are evened out.
+    /// The partition's recent peak size in bytes. Each replica counts with this size when bytes are evened out.
     pub(crate) weight: i64,
     pub(crate) slots: Vec<ReplicaSlot>,
     was: Vec<ReplicaSlot>,
@@ -101,7 +106,7 @@ impl PlannedNode {
         (self.weight / LIGHT_BYTES, self.count)
     }
 
-    /// The disk that is least full with `bytes` more.
+    /// The index of the broker's disk that would be least full after adding `bytes` to it.
     pub(crate) fn emptiest(&self, bytes: i64) -> usize {
         match self.disks.len() {
             1 => 0,
@@ -257,7 +262,7 @@ impl<'a> ClusterModel<'a> {
         part.former(node).copied().unwrap_or_else(new)
     }
 
-    /// Whether the broker has no replica of the partition, and has room for one. With it, the disk must stay within `share_max`.
+    /// Whether the broker `to` has no replica of the partition yet, and can take one without its disk usage exceeding `share_max`.
     fn fits(&self, part: usize, to: usize, share_max: impl Fn(&DiskFill) -> i64) -> bool {
         if self.parts[part].slot(to).is_some() {
             return false;
@@ -281,7 +286,8 @@ impl<'a> ClusterModel<'a> {
         self.count(topic, from) > self.count(topic, to)
     }
 
-    /// The best broker for a replica that must go, of those whose disk stays within `share_max`.
+    /// The best new broker for a replica that must leave the broker `from`. Only brokers whose disk usage would stay within
+    /// `share_max` (in thousandths) are considered.
     pub(crate) fn best_taker(&self, part: usize, from: usize, share_max: i64) -> Option<usize> {
         let topic = self.parts[part].topic;
         let may_take = |to: &usize| self.nodes[*to].takes() && self.fits(part, *to, |_| share_max);

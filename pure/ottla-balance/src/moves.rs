@@ -8,15 +8,16 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BalancePlan {
-    /// The most urgent come first.
+    /// The moves, with the most urgent first.
     pub moves: Vec<ProposedMove>,
     pub hindrances: Vec<BalanceProblem>,
-    /// The disks that the moves relieve. The next plan needs them.
+    /// The full disks that these moves free space on. The next plan takes them as input, to continue that work.
     pub relieved: RelievedDisks,
 }
 
-/// The full disks that replicas are being moved off, by broker and path. Each has the bytes that belonged to no replica when that
-/// began. A disk frees the space of a removed replica with a delay, so a plan that used the current figure would move far too much.
+/// The full disks that replicas are being moved off, by broker id and path. The value is the number of bytes on the disk that
+/// belonged to no replica when the moves began. A disk frees the space of a removed replica with a delay, so a plan that used the
+/// current number would move far too much.
 pub type RelievedDisks = BTreeMap<(i32, Str), i64>;
 
 /// Partitions by topic and index.
@@ -27,9 +28,9 @@ pub(crate) type MovedPartitions = BTreeSet<(Str, i32)>;
 pub struct ProposedMove {
     pub topic: Str,
     pub partition: i32,
-    /// The replicas after the moves that are under way, preferred leader first.
+    /// The brokers that have the replicas once the reassignments in progress have finished, with the preferred leader first.
     pub from: Vec<i32>,
-    /// As many replicas as `from`.
+    /// The brokers that have the replicas after this move. The list is as long as `from`.
     pub to: Vec<i32>,
     /// The directory of each replica that is new or changes its disk, on brokers that have several.
     pub directories: Vec<(i32, Str)>,
@@ -39,13 +40,13 @@ pub struct ProposedMove {
 }
 
 impl ProposedMove {
-    /// The brokers that write a copy, from another broker or from another of their disks.
+    /// The brokers that must copy the partition's data, from another broker or from another of their own disks.
     pub fn receivers(&self) -> impl Iterator<Item = i32> + '_ {
         let has_directory = |id: &i32| self.directories.iter().any(|(broker, _)| broker == id);
         self.to.iter().copied().filter(move |id| !self.from.contains(id) || has_directory(id))
     }
 
-    /// The number of copies. It is 0 if only the order changes.
+    /// The number of replicas whose data must be copied. It is 0 if only the order of the replicas changes.
     pub fn copies(&self) -> usize {
         self.receivers().count()
     }
@@ -110,7 +111,7 @@ impl fmt::Display for MoveReason {
 #[serde(default)]
 pub struct BalanceProblem {
     pub broker: i32,
-    /// `None` for a disk.
+    /// The topic and partition of the replica that cannot move. `None` if the problem is a full disk.
     pub partition: Option<(String, i32)>,
     /// The cause, and how to fix it.
     pub text: String,

@@ -15,7 +15,8 @@ pub struct PlanGoals {
     pub spreads: bool,
     /// How far a broker's bytes may be from the mean, in percent.
     pub tolerance_percent: i64,
-    /// Full disks that replicas are being moved off. This continues even after a disk has dropped below the usage that started it.
+    /// Full disks that replicas are being moved off. The moves continue after such a disk has dropped below the usage at which it
+    /// counts as full, until it reaches a lower target.
     pub relieved: RelievedDisks,
     /// Partitions that have been moved to even out bytes, and are not moved for that goal again. Plans are carried out in parts, so
     /// the next plan could otherwise undo half of a swap, again and again.

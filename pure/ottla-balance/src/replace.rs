@@ -18,7 +18,7 @@ pub(crate) fn replace_all(model: &mut ClusterModel<'_>, hindrances: &mut Vec<Bal
     if model.nodes.iter().all(|node| node.future == BrokerFuture::Stays) {
         return;
     }
-    // The large ones come first, so that the small ones can even out the rest.
+    // Move the large replicas first, so that the small ones can then even out the differences between the brokers.
     let goes = |node: usize| model.nodes[node].future != BrokerFuture::Stays;
     let mut going: Vec<(usize, usize)> = Vec::new();
     for (part, placed) in model.parts.iter().enumerate() {

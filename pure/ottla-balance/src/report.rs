@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::moves::{BalanceProblem, ProposedMove};
 
-/// Limit for each list of a report.
+/// The maximum number of entries in each list of a report.
 pub(crate) const ROWS_MAX: usize = 200;
 
 /// The result of the balancer's last round.
@@ -17,7 +17,7 @@ pub struct BalanceReport {
     pub mode: String,
     /// False until this controller has made its first plan.
     pub has_planned: bool,
-    /// Sentences that say why some goals wait.
+    /// Sentences that explain why the balancer postpones some of its moves.
     pub waits: Vec<String>,
     /// The first moves: those under way, then the planned ones.
     pub moves: Vec<ReportedMove>,

@@ -53,7 +53,7 @@ pub(crate) fn each_topic(model: &mut ClusterModel<'_>) {
 
 struct TopicLevel<'a, 'b> {
     model: &'a mut ClusterModel<'b>,
-    /// The mean weight of the topic's partitions.
+    /// The mean weight (recent peak size in bytes) of the topic's partitions.
     usual: i64,
 }
 

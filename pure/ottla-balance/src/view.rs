@@ -1,4 +1,4 @@
-//! `BalanceView`: the cluster that a plan is computed from.
+//! `BalanceView`: the state of the brokers, disks and partitions from which the balancer computes a plan.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use ottla_protocol::Str;
 
 use crate::load::{BrokerLoad, TrafficByPartition};
 
-/// Larger sizes in a report count as this one, so that no sum overflows.
+/// A larger size in a broker's report is capped at this value, so that no sum overflows.
 pub(crate) const BYTES_MAX: i64 = 1 << 52;
 
 /// Brokers, disks and partitions at one moment.
@@ -21,7 +21,7 @@ pub struct BalanceView {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokerView {
     pub rack: Option<Str>,
-    /// The broker is unfenced, and has reported its load.
+    /// True if the broker is unfenced and has reported the sizes of its disks and replicas.
     pub is_up: bool,
     /// The controller lists the broker as slow. It gets no leaderships, and replicas only if no other broker can take them.
     pub is_slow: bool,
@@ -71,7 +71,7 @@ pub struct PartitionView {
 pub struct ReplicaView {
     pub broker: i32,
     pub is_in_sync: bool,
-    /// A reassignment adds the replica, or removes it.
+    /// True if a reassignment in progress adds this replica. The next field is true if a reassignment removes it.
     pub is_adding: bool,
     pub is_removing: bool,
     /// The replica is damaged, so it is not a full copy of the partition.
@@ -108,12 +108,12 @@ impl BalanceView {
             let growth =
                 load.notes.wal_growth_bytes.get(dir.log_dir.as_str()).copied().unwrap_or(0);
             disks.push(DiskView {
-                // Capped at a quarter of the disk as on the broker, because the limit of the write-ahead log may be set above the
-                // size of the disk.
+                // Reserve at most a quarter of the disk for the write-ahead log, as the broker itself does, because the configured
+                // limit of that log may be larger than the disk.
                 reserved_bytes: i64::try_from(growth).unwrap_or(i64::MAX).min(total_bytes / 4),
                 path: dir.log_dir.detach(),
                 total_bytes,
-                // Negative on a file system that compresses.
+                // This is negative on a file system that compresses data, where the replicas use less space than their sizes.
                 other_bytes: used - listed.min(BYTES_MAX),
                 is_exhausted: is_known && dir.usable_bytes == 0,
             });

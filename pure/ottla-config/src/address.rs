@@ -16,7 +16,7 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// `None` if other nodes could not connect to this address.
+    /// Parses `host:port`. Returns `None` if the text is not an address to which other nodes could connect.
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.trim().rsplit_once(':')?;
         let host = match host.strip_prefix('[') {
@@ -47,7 +47,7 @@ pub struct VoterAddress {
 }
 
 impl VoterAddress {
-    /// `None` if other nodes could not connect to this voter.
+    /// Parses `id@host:port`. Returns `None` if the text is not an address to which other nodes could connect.
     pub fn parse(text: &str) -> Option<Self> {
         let (id, address) = text.trim().split_once('@')?;
         let id = id.parse().ok().filter(|id| *id >= 0)?;

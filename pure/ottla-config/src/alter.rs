@@ -260,8 +260,8 @@ fn check_match(text: &str) -> Result<(), AlterRefusal> {
     }
 }
 
-/// Checks changes of broker keys while brokers run. `changed` has the new values, and `settings` all values that are
-/// stored afterwards. With `of_all` the change applies to all brokers.
+/// Checks dynamic changes of broker keys. `changed` has the new values, and `settings` has all values that are stored after the
+/// change. If `of_all` is set, the change applies to all brokers.
 pub fn check_broker(
     config: &BrokerConfig,
     of_all: bool,

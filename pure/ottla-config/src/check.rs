@@ -3,7 +3,7 @@
 use crate::invalid::Invalid;
 use crate::list;
 
-/// A check of one value. It is data, so that it can also describe itself.
+/// A constraint on the value of one key. It is an enum and not a function, so that it can also be described to users.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Check {
     Any,
@@ -23,7 +23,7 @@ pub enum Check {
     ThrottledReplicas,
     /// `latest`, `earliest`, or `by_duration:` with an ISO 8601 duration.
     AutoOffsetReset,
-    /// See [`listen_address`]; or `off`.
+    /// An address that [`listen_address`] accepts, or `off`.
     ListenAddress,
 }
 
@@ -68,7 +68,7 @@ pub(crate) const fn at_least(least: i64) -> Check {
     Check::AtLeast(least)
 }
 
-/// Both limits are included.
+/// A check for a number from `least` to `most`, both included.
 pub(crate) const fn between(least: i64, most: i64) -> Check {
     Check::Between(least, most)
 }

@@ -26,7 +26,8 @@ impl ProvidedValues {
         }
     }
 
-    /// A key with the prefix of a listener may have its value from the key without it.
+    /// Finds the entry for a value that a config provider has returned for this key. A key with a listener prefix may inherit its
+    /// value from the key without the prefix, so that key is tried too.
     pub(crate) fn find(&self, key: &str, value: &str) -> Option<&ProvidedValue> {
         let of = |key: &str| self.0.get(key)?.iter().rfind(|one| one.value == value);
         of(key).or_else(|| of(keys::listener_base(key)?))
@@ -75,9 +76,9 @@ const PUBLIC: [&str; 12] = [
 pub fn without_url_secrets(text: &str) -> String {
     let hidden = |word: &str| {
         let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
-        // People do not escape the `/`, `?` and `@` in their passwords, so the user part ends at the last `@`.
+        // People do not escape `/`, `?` and `@` in their passwords, so take everything before the last `@` as user and password.
         let (user, rest) = rest.rsplit_once('@').map_or(("", rest), |(user, rest)| {
-            // This `@` may also be part of a query, and then the rest is too.
+            // There is a `?` before the `@`, so the `@` may be part of the URL's query. Hide the text after it too.
             if user.contains('?') {
                 ("[hidden]", &rest[rest.trim_end().len()..])
             } else {

@@ -1,7 +1,8 @@
-//! The `keys!` macro. Each row defines one `KeyDef`, and some also a typed field of a snapshot.
+//! The `keys!` macro, which declares configuration keys. Each row defines one `KeyDef`, and some rows also define a typed field in
+//! a configuration struct.
 
-/// Rows of one group of keys. `fields` are typed fields of the struct. `shared` keys are defaults of other keys, or read by name.
-/// `accepted` keys have no effect, for the given reason.
+/// Declares one group of keys, in three sections. The keys in `fields` become typed fields of the group's struct. The keys in
+/// `shared` are defaults of other keys, or are read by name. The keys in `accepted` have no effect, for the given reason.
 macro_rules! keys {
     (
         $(#[doc = $group_doc:literal])+

@@ -88,7 +88,7 @@ pub enum Scope {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyEffect {
     InEffect,
-    /// Known, checked and described, but without effect for this reason.
+    /// The key is known, validated and described, but has no effect. The text gives the reason.
     Accepted(&'static str),
 }
 
@@ -143,7 +143,7 @@ pub struct KeyDef {
     /// As text; `None` if the default is null.
     pub default: Option<&'static str>,
     pub check: Check,
-    /// The row's doc comment; see [`KeyDef::doc`].
+    /// The doc comment of the key's row in the `keys!` macro; see [`KeyDef::doc`].
     pub raw_doc: &'static str,
     pub importance: Importance,
     pub update: UpdateMode,

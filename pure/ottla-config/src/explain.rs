@@ -61,7 +61,7 @@ fn explained(
         true => "[hidden]".to_owned(),
         false => layers.shown(key, text),
     };
-    // A key of the broker is among its own synonyms. The first one that is set wins.
+    // A broker key may be in its own list of synonyms, and must not be listed twice. The first name that is set wins.
     let own = Some(name).filter(|name| def.synonyms.iter().all(|synonym| synonym.name != *name));
     let names = own.into_iter().chain(keys::listener_base(name));
     let names = names.chain(def.synonyms.iter().map(|synonym| synonym.name));

@@ -8,11 +8,11 @@ use crate::setting::{Setting, SettingOrigin};
 
 const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
-/// Kafka's older keys for these two settings. Old files still have them.
+/// The keys that older versions of Kafka had instead of `listeners` and `advertised.listeners`. Old files still have them.
 const OLDER: [&str; 4] = ["host.name", "port", "advertised.host.name", "advertised.port"];
 /// Kafka's default port.
 const PORT: &str = "9092";
-/// All interfaces, as in Kafka's default.
+/// Kafka's default for `listeners`, which listens on all interfaces.
 const EVERYWHERE: &str = "PLAINTEXT://:9092";
 
 /// The settings, including the derived ones.
@@ -25,8 +25,9 @@ pub struct Implied {
     pub warnings: Vec<String>,
 }
 
-/// Derives `listeners` unless it is set. `image` is a variable that only the start script of a container image reads. A
-/// node in a container must listen on all interfaces, because clients outside cannot connect to its localhost.
+/// Derives `listeners` and `advertised.listeners` unless they are set. `image` names an environment variable that is set and that
+/// only the start script of a container image reads, which shows that the node runs in a container. Such a node must listen on all
+/// interfaces, because clients outside cannot connect to its localhost.
 pub fn listeners(settings: Vec<Setting>, image: Option<&str>) -> Implied {
     // Start scripts treat an empty variable as not set.
     let is_empty = |setting: &Setting| {

@@ -1,4 +1,6 @@
-//! All settings of each key, with their sources.
+//! `Layers`: all settings of a node, by source. From the highest precedence to the lowest, the layers are the dynamic settings of
+//! this broker, the dynamic defaults of all brokers, and the startup ("fixed") settings from flags, environment variables and
+//! files. A provided value is one that a config provider has returned for a placeholder such as `${env:NAME}`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,11 +12,11 @@ use crate::setting::Setting;
 /// The settings from the start of the node, and the dynamic ones from the cluster's metadata. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Layers {
-    /// All settings of each key. The first one wins.
+    /// The startup settings of each key, in order of precedence. The first one wins.
     fixed: Arc<BTreeMap<String, Vec<Setting>>>,
     dynamic_broker: Arc<BTreeMap<String, String>>,
     dynamic_default: Arc<BTreeMap<String, String>>,
-    /// The values above that come from config providers.
+    /// Those values of the startup and dynamic settings that config providers have returned.
     provided: Arc<ProvidedValues>,
     /// Access to variables and files, to resolve placeholders in dynamic settings. `None` if the node must not resolve any.
     outside: Option<&'static Outside>,
@@ -79,7 +81,7 @@ impl Layers {
         keys.filter_map(|key| Some((key.as_str(), self.provided(key, self.set_value(key)?)?)))
     }
 
-    /// The provided values, without the dynamic ones that have been replaced.
+    /// The values that config providers have returned, except those for dynamic settings that have since been changed or deleted.
     pub(crate) fn provided_in_use(&self) -> ProvidedValues {
         let mut provided = ProvidedValues::clone(&self.provided);
         provided.0.retain(|key, values| {
@@ -90,13 +92,13 @@ impl Layers {
         provided
     }
 
-    /// Whether the value is free text from a config provider.
+    /// Whether the value must not be shown, because a config provider has returned it and it may be a secret.
     pub fn is_concealed(&self, key: &str, value: &str) -> bool {
         self.provided(key, value).is_some_and(|provided| !provided.is_public(key))
     }
 
-    /// A value of a key that is no password, as it may be printed or described. Free text from a config provider appears
-    /// as its placeholder.
+    /// The value as it may be printed or described, for a key that is not a password. If a config provider has returned the value
+    /// and it may be a secret, its placeholder is shown instead. Credentials in URLs are hidden.
     pub fn shown(&self, key: &str, value: &str) -> String {
         let hidden = self.provided(key, value).filter(|provided| !provided.is_public(key));
         without_url_secrets(hidden.map_or(value, |provided| &provided.written))

@@ -56,8 +56,8 @@ pub enum Advertised {
     /// The address that the client used to reach this node.
     Auto,
     At {
-        /// Empty if only the port is set, because another port is forwarded to this node. Clients then keep the host
-        /// that they used.
+        /// The advertised host. It is empty if only the port is set, as when another port is forwarded to this node. Clients then
+        /// keep the host that they used.
         host: String,
         port: u16,
     },
@@ -80,10 +80,10 @@ pub struct NodeListener {
 /// Texts of the settings that define the listeners.
 pub(crate) struct ListenerTexts<'a> {
     pub(crate) listeners: &'a [String],
-    /// `None` if each client gets the address that it used.
+    /// The entries of `advertised.listeners`. `None` if each client is told the address through which it has connected.
     pub(crate) advertised: Option<&'a [String]>,
     pub(crate) protocol_map: &'a [String],
-    /// Whether the map is set. If not, controller listeners use PLAINTEXT.
+    /// Whether `listener.security.protocol.map` is set. If not, controller listeners use PLAINTEXT.
     pub(crate) protocol_map_set: bool,
     pub(crate) controller_names: &'a [String],
 }

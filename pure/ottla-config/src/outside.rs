@@ -4,7 +4,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The variables and files of a process.
+/// Functions that read the environment variables and the files of this process.
 pub struct Outside {
     pub variable: fn(&str) -> Option<String>,
     pub file: fn(&Path) -> io::Result<Vec<u8>>,
@@ -20,7 +20,7 @@ impl std::fmt::Debug for Outside {
     }
 }
 
-/// All values are equal, because a process has only one environment and one file system.
+/// Any two `Outside` values are equal, because a process has only one environment and one file system.
 impl PartialEq for Outside {
     fn eq(&self, _: &Outside) -> bool {
         true

@@ -34,7 +34,7 @@ pub fn has_placeholder(text: &str) -> bool {
     placeholders(text).next().is_some()
 }
 
-/// The advice for a secret with `${NAME}`.
+/// The error message for a secret that contains `${NAME}`. It explains how to use a config provider instead.
 pub(crate) const BARE_NAME: &str = "nothing replaces ${NAME} in this secret; write ${env:NAME} and set config.providers=env \
     and config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider. A password that really \
     has these characters must come from such a variable too";

@@ -23,7 +23,7 @@ use crate::{keys, list};
 /// The providers that some settings declare.
 pub struct Providers<'a> {
     outside: &'a Outside,
-    /// `config.providers` and the keys below it.
+    /// The values of `config.providers` and of the keys that begin with it.
     declared: BTreeMap<String, String>,
     /// The entries of each properties file that was read.
     files: BTreeMap<String, BTreeMap<String, String>>,
@@ -85,7 +85,8 @@ impl<'a> Providers<'a> {
     /// Replaces the placeholders in the settings of a client.
     ///
     /// # Errors
-    /// A placeholder in a key of addresses, names or security has no value. Other keys may belong to another program.
+    /// A placeholder cannot be resolved in a key that a client needs, such as `bootstrap.*`, `group.*` or `ssl.*`. Failures in
+    /// other keys are ignored, because those keys may belong to another program.
     pub fn resolve_client(
         &mut self,
         settings: &mut BTreeMap<String, String>,
@@ -105,7 +106,7 @@ impl<'a> Providers<'a> {
         Ok(())
     }
 
-    /// The text with the value of each placeholder. As in Kafka, these values are not searched for placeholders.
+    /// Replaces each placeholder in the text with its value. As in Kafka, these values are not searched for further placeholders.
     ///
     /// # Errors
     /// A placeholder has no value. The message never contains a value. For a secret, it quotes only the placeholders of declared
@@ -204,7 +205,8 @@ impl<'a> Providers<'a> {
     fn text(&self, provider: &str, path: &str) -> Result<String, String> {
         let mut file = Path::new(path).to_owned();
         if let Some(allowed) = self.setting(provider, PATHS).filter(|paths| !paths.is_empty()) {
-            // One message for all cases, so that it does not tell which files exist elsewhere.
+            // Use the same message for a missing file and a forbidden one, so that it does not reveal which files exist outside of
+            // the allowed paths.
             let refusal =
                 || format!("the file does not exist within {PROVIDERS}.{provider}.{PATHS}");
             let real = self.outside.real_path;
@@ -267,5 +269,5 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 const ENV: &str = "EnvVarConfigProvider";
 const FILE: &str = "FileConfigProvider";
 const DIRECTORY: &str = "DirectoryConfigProvider";
-/// Limit for the values of all placeholders in one set of settings.
+/// The maximum total size of the values that config providers return for one set of settings.
 const RETURNED_BYTES_MAX: usize = 16 << 20;

@@ -1,5 +1,6 @@
-//! Effective value, source and synonyms of a key, as DescribeConfigs returns them. Stored values are trusted, because
-//! they were checked when they were set.
+//! Effective value, source and synonyms of a key, as DescribeConfigs returns them. `Layers` holds the broker's startup and dynamic
+//! settings, and `Overrides` holds the settings of one topic or group. Stored values are trusted, because they were checked when
+//! they were set.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use crate::list;
 /// Settings of one topic or group.
 pub type Overrides = BTreeMap<String, String>;
 
-/// One of the possible values of a key. They are in order of precedence.
+/// A value that a key has in one source, such as a dynamic setting or the default. A key's synonyms are listed in order of
+/// precedence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigSynonym {
     pub name: String,
@@ -20,7 +22,7 @@ pub struct ConfigSynonym {
     pub source: ConfigSourceCode,
 }
 
-/// A key in a response.
+/// One key as a DescribeConfigs response lists it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Resolved {
     pub name: String,
@@ -116,9 +118,9 @@ pub fn broker_text(layers: &Layers, name: &str) -> Option<String> {
     set.or_else(default).map(str::to_owned)
 }
 
-/// Text in effect for a broker key that may also be set in other units, for example `log.retention.ms` in
-/// `log.retention.hours`. The most precise key that is set wins. If its value is not a whole number of this key's unit,
-/// this returns it with its key.
+/// The effective value of a broker key that may also be set in other units, as `log.retention.ms` may be with
+/// `log.retention.hours`. The most precise key that is set wins. If its value is not a whole number in the unit of `def`, the
+/// result is `key=value` with the name of the winning key.
 pub fn broker_text_of_all_units(layers: &Layers, def: &KeyDef) -> Option<String> {
     let Some(own) = def.synonyms.iter().find(|synonym| synonym.name == def.name) else {
         return broker_text(layers, def.name);

@@ -71,8 +71,8 @@ pub fn warnings(layers: &Layers) -> Vec<String> {
     lines
 }
 
-/// Warnings about the keys in `written` that are for a listener that the node lacks. `complete` also has the implied
-/// listeners.
+/// Warnings about keys in `written` (the user's settings) whose prefix names a listener that the node does not have. `complete` is
+/// the same settings plus the listeners that were derived from other keys.
 pub fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String> {
     let controllers =
         resolve::broker_text(complete, "controller.listener.names").unwrap_or_default();

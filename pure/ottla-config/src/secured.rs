@@ -1,5 +1,5 @@
-//! Security settings of one listener, and the listeners of other nodes that this node connects to. They need only the
-//! layers, because a joining node connects before it has a complete configuration.
+//! Security settings of one listener, and the listeners of other nodes that this node connects to. They are read directly from the
+//! raw settings (`Layers`), because a joining node connects before it has a complete configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! The settings of one share group: the broker's limits for them, and the parsing of those whose values are words.
+//! The settings of one share group: the broker's limits for them, and the parsing of the isolation level and the offset reset
+//! strategy.
 
 use crate::keys::group_level::GroupConfig;
 use crate::keys::share::ShareConfig;

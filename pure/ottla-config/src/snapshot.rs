@@ -1,4 +1,5 @@
-//! Typed configuration of a node. A snapshot never changes: a new dynamic value leads to a new one.
+//! `BrokerConfig`: a typed, immutable snapshot of a node's configuration. It is built from `Layers`, which holds the raw settings
+//! from flags, the environment, files and the cluster's metadata. When a dynamic setting changes, a new snapshot is built.
 
 mod dynamic;
 mod first_voters;
@@ -51,7 +52,7 @@ pub struct BrokerConfig {
     pub data_dir: String,
     /// The other directories of `log.dirs`.
     pub more_data_dirs: Vec<String>,
-    /// `metadata.log.dir` is not one of `log.dirs`, so it has no partitions of topics.
+    /// True if `metadata.log.dir` is not one of `log.dirs`, so that it holds no topic partitions.
     pub is_data_dir_apart: bool,
     pub listeners: Vec<NodeListener>,
     pub node: NodeConfig,
@@ -73,7 +74,7 @@ pub struct BrokerConfig {
     pub topic_defaults: TopicConfig,
     /// Settings of a group that has none of its own.
     pub group_defaults: GroupConfig,
-    /// Source of this snapshot.
+    /// The raw settings from which this snapshot was built.
     pub layers: Layers,
 }
 
@@ -392,8 +393,8 @@ fn read_groups(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
     }
 }
 
-/// Removes provided values from an error. Error messages quote values or parts of them, and a placeholder at the wrong key may
-/// stand for a password.
+/// Removes values that config providers have returned from an error message. Such messages quote values or parts of them, and a
+/// placeholder under the wrong key may resolve to a password.
 fn concealed(layers: &Layers, error: ConfigError) -> ConfigError {
     let secret = layers.provided_keys().find(|(key, provided)| {
         let def = keys::find_broker(key).filter(|def| !def.sensitive());
@@ -439,7 +440,7 @@ struct ConfiguredDirs {
     /// Directory of the metadata log.
     main: String,
     others: Vec<String>,
-    /// `main` has only the metadata log.
+    /// True if `main` holds only the metadata log, and no topic partitions.
     is_apart: bool,
 }
 

@@ -6,7 +6,7 @@ use crate::keys::group_level::GroupConfig;
 use crate::keys::streams::{ASSIGNOR, StreamsConfig};
 use crate::list;
 
-/// Describes the error if a group may not have this value of its own.
+/// Returns an error message if a streams group may not set this key to this value.
 pub(crate) fn fault(broker: &StreamsConfig, name: &str, text: &str) -> Option<String> {
     let setting = name.strip_prefix("streams.")?;
     let (least, most) = match setting {

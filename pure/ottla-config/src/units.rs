@@ -10,7 +10,7 @@ const HOUR: u64 = 60 * MINUTE;
 const TIMES: &[(&str, u64)] =
     &[("ms", 1), ("s", SECOND), ("m", MINUTE), ("h", HOUR), ("d", 24 * HOUR), ("w", 7 * 24 * HOUR)];
 
-/// `1M` is missing on purpose: tools disagree on its meaning.
+/// The units of size. A bare `M`, as in `1M`, is missing on purpose, because tools disagree on its meaning.
 const SIZES: &[(&str, u64)] = &[
     ("B", 1),
     ("KB", 1_000),
@@ -43,8 +43,8 @@ pub fn bytes(text: &str) -> Result<u64, String> {
     amount(text, 1, SIZES, str::eq_ignore_ascii_case)
 }
 
-/// The value of a setting as Kafka takes it. The key's name tells whether it is a time or a size, and in which unit.
-/// All other values stay as they are.
+/// Converts a value with a unit, such as `7d`, into the plain number that Kafka expects. The key's name tells whether it is a time
+/// or a size, and in which unit. All other values stay as they are.
 pub fn setting(key: &str, value: &str) -> Result<String, String> {
     let has_unit =
         value.starts_with(|c: char| c.is_ascii_digit()) && value.ends_with(char::is_alphabetic);
@@ -67,12 +67,13 @@ pub fn setting(key: &str, value: &str) -> Result<String, String> {
     }
 }
 
-/// Units of time have no capitals, because `1M` may mean a month.
+/// Parses a time. Its unit must be in lower case, because `1M` may mean a month.
 fn time(text: &str, plain: u64) -> Result<Duration, String> {
     amount(text, plain, TIMES, str::eq).map(Duration::from_millis)
 }
 
-/// The result is exact, and fits an `i64`.
+/// Parses a number with one of `units`; a number without a unit is multiplied by `plain`. The result must be a whole number that
+/// fits into an `i64`.
 fn amount(
     text: &str,
     plain: u64,

@@ -10,7 +10,7 @@ use crate::list;
 pub trait ConfigValue: Sized {
     const TYPE: ConfigType;
 
-    /// The error is Kafka's reason, which follows the key's name in the message.
+    /// Parses the text. The error is Kafka's wording of the reason, which follows the key's name in the full message.
     fn from_text(text: &str) -> Result<Self, String>;
 
     /// Null is an error, except for optional values.
@@ -182,9 +182,9 @@ words! {
 words! {
     /// When a record may be acknowledged.
     FlushMode {
-        /// When it is on stable storage: it survives a power failure.
+        /// A record is acknowledged once it is on stable storage, so it survives a power failure.
         Wal = "wal",
-        /// When the operating system has it: it survives a crash of the process.
+        /// A record is acknowledged once the operating system has it, so it survives a crash of the process.
         None = "none",
     }
 }
@@ -193,9 +193,9 @@ words! {
     /// The work of the active controller's balancer.
     BalanceMode {
         Off = "off",
-        /// It plans, and the console shows the moves.
+        /// The balancer only plans moves, and the console shows them.
         Advise = "advise",
-        /// It carries the moves out.
+        /// The balancer plans moves and carries them out.
         On = "on",
     }
 }

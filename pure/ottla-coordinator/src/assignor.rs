@@ -78,7 +78,8 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// The member's previous partitions that it may keep, unless another member has them too.
+    /// The member's previous partitions that still exist, and whose topics it is still subscribed to. It may keep them, unless
+    /// another member has them too.
     fn kept<'a>(
         &'a self,
         sizes: &'a BTreeMap<Uuid, i32>,

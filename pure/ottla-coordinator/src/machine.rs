@@ -1,5 +1,6 @@
-//! The interface that the state machines of all coordinators share. The same driver in the broker loads them, writes their records
-//! and sends their replies.
+//! The interface that the state machines of all coordinators share. A shard is the state machine of one partition of a
+//! coordinator's topic. The driver is the broker's code that replays that partition into the shard, passes it commands, writes its
+//! records and sends its replies.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use ottla_protocol::ErrorCode;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 
-/// Identifies a request until it is answered. The driver knows the client that waits for the answer.
+/// Identifies a request until it is answered. The driver knows the client that waits for the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestToken(pub u64);
 
@@ -78,7 +79,7 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     type Soft: Default + Send;
     type Command: Send;
     type Reply: Send;
-    /// Work that follows a commit.
+    /// Work that the driver carries out after a decision's records are committed.
     type Effect: Send;
     /// The changes of one command to the state that is not replicated.
     type Undo: Default + Send;
@@ -101,8 +102,9 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// Applies the control record that ends a producer's transaction.
     fn end_transaction(&mut self, producer_id: i64, commit: bool);
 
-    /// Called during a load at a gap in the log, whose loss the operator has accepted. The missing records may have replaced any
-    /// state that was loaded so far. The log still has the markers of the transactions that ended in the gap.
+    /// Called while the shard's log is replayed, at a gap: a range of offsets whose segment files are missing, and whose loss the
+    /// operator has accepted. The missing records may have replaced any state that was replayed so far. The log still has the
+    /// markers of the transactions that ended in the gap.
     fn skip_missing(&mut self) {}
 
     /// Starts the shard after its log has been replayed.

@@ -14,9 +14,9 @@ pub enum Timer {
     Heartbeat { group: Str, member: Str },
     /// The join phase ends.
     Join { group: Str },
-    /// Members that joined must have sent SyncGroup.
+    /// The members that joined must have sent SyncGroup by this deadline.
     Sync { group: Str },
-    /// The group's record must get the new ids of static members.
+    /// The group's record is rewritten with the new member ids of its static members.
     StaticIds { group: Str },
     /// The initial rebalance delay of a streams group ends.
     FirstTasks { group: Str },
@@ -72,7 +72,7 @@ impl GroupTimers {
         }
     }
 
-    /// Returns the earlier deadline.
+    /// Sets or clears the timer's deadline, and returns its previous deadline.
     fn set(&mut self, timer: &Timer, deadline: Option<i64>) -> Option<i64> {
         let earlier = match deadline {
             Some(deadline) => self.deadlines.insert(timer.clone(), deadline),

@@ -76,13 +76,13 @@ pub struct Requester {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DecidingRule {
     SuperUser,
-    /// These ACLs deny it.
+    /// These ACLs deny the operation.
     Denied(Vec<Acl>),
-    /// These ACLs allow it, and none denies it.
+    /// These ACLs allow the operation, and no ACL denies it.
     Allowed(Vec<Acl>),
     /// The resource has no ACL, so `allow.everyone.if.no.acl.found` decides.
     NoAcl,
-    /// The resource has ACLs, and none of them allows it.
+    /// The resource has ACLs, and none of them allows the operation.
     NotAllowed,
 }
 

@@ -77,7 +77,7 @@ pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock};
 pub use soft::ControllerSoftState;
 pub use tokens::{TokenChange, TokenCommand};
 
-/// Limit of records in the decision for one command, as in Kafka, so that they fit into one batch.
+/// The maximum number of records that one command may write, as in Kafka, so that they fit into one batch.
 pub const RECORDS_MAX: usize = 10_000;
 
 /// A command for the controller.
@@ -118,7 +118,8 @@ pub enum ControllerCommand {
     UnregisterBroker(UnregisterBrokerRequest),
     RegisterController(ControllerRegistrationRequest),
     UnregisterController(UnregisterControllerRequest),
-    /// For `kraft.version` it only checks that all members support it. The quorum changes the level itself.
+    /// Changes feature levels. For `kraft.version` the controller only checks that all nodes support the level, because the Raft
+    /// layer stores that level itself.
     UpdateFeatures {
         request: UpdateFeaturesRequest,
         version: i16,
@@ -154,7 +155,7 @@ pub enum ControllerCommand {
     },
 }
 
-/// The answer to a command. It may be sent once the records are committed.
+/// The reply to a command. It may be sent once the command's records are committed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ControllerReply {
     Done,
@@ -191,7 +192,7 @@ pub enum ControllerReply {
 pub use quotas::quota_result;
 pub use refusal::Refusal;
 
-/// Records and answer for a command. The records are atomic: either all are committed, or none.
+/// The records that a command writes, and its reply. The records are atomic: either all are committed, or none.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ControllerDecision {
     pub records: Vec<MetadataRecord>,
@@ -212,7 +213,7 @@ impl ControllerDecision {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Controller {
     image: MetadataImage,
-    /// The image at the start of the open transaction.
+    /// The metadata image as it was when the open metadata transaction (KIP-868) began. `None` if no transaction is open.
     before_transaction: Option<Box<MetadataImage>>,
 }
 
@@ -377,7 +378,8 @@ impl Controller {
         self.image.next_offset = self.image.next_offset.max(next_offset);
     }
 
-    /// Replaces the image with `committed` if both are at the same offset. The two are equal then, so this only saves memory.
+    /// Replaces the controller's image with a clone of `committed` if both are at the same offset. The two are equal then, and
+    /// clones share their memory, so this only saves memory.
     pub fn share(&mut self, committed: &MetadataImage) {
         let same = self.image.next_offset == committed.next_offset;
         if same && self.before_transaction.is_none() {

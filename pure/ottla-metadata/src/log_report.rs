@@ -13,7 +13,7 @@ mod history;
 
 pub use history::{LogHistory, LogStanding};
 
-/// Limit of reports in one heartbeat. The next heartbeats carry the rest.
+/// The maximum number of reports in one heartbeat. The next heartbeats carry the rest.
 pub const REPORTS_MAX: usize = 5_000;
 
 const OFFLINE: LogExtent =
@@ -23,7 +23,8 @@ const OFFLINE: LogExtent =
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogReport {
     pub id: PartitionId,
-    /// The leader epoch in which the partition has no leader. No log grows in it, so the report stays valid until the epoch ends.
+    /// The leader epoch in which the partition has no leader. No replica appends records during that epoch, so the report stays
+    /// valid until the epoch ends.
     pub leader_epoch: i32,
     /// `None` if the replica is offline.
     pub log: Option<LogExtent>,
@@ -36,10 +37,10 @@ pub struct LogExtent {
     pub last_epoch: i32,
     pub log_start: i64,
     pub log_end: i64,
-    /// Segment files of the log are missing, and the operator has not accepted the loss. The log keeps its end offset, so it has
-    /// fewer records than the offsets suggest.
+    /// True if the log has a gap: some of its segment files are missing, and the operator has not accepted their loss. The log
+    /// keeps its end offset, so it has fewer records than its offsets suggest.
     pub has_gap: bool,
-    /// `None` from a broker of an earlier release.
+    /// The log's last leader epochs and its high watermark. `None` if the broker runs an earlier release that does not report them.
     pub history: Option<LogHistory>,
 }
 

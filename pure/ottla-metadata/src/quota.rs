@@ -10,7 +10,7 @@ mod meters;
 
 pub use meters::{QuotaWindow, RateMeter, TokenBucket};
 
-/// The types of the parts of an entity.
+/// The entity types that make up a quota entity.
 pub const USER: &str = "user";
 pub const CLIENT_ID: &str = "client-id";
 pub const IP: &str = "ip";

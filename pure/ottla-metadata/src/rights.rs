@@ -108,9 +108,9 @@ const fn of_cluster(key: ApiKey) -> Option<&'static [Right]> {
 pub struct Right {
     pub operation: AclOperation,
     pub resource_type: AclResourceType,
-    /// An operation on the cluster resource that grants this right too.
+    /// An operation on the cluster resource. A client that is allowed this operation has the right too.
     pub or_cluster: Option<AclOperation>,
-    /// `None` if every request needs the right.
+    /// The kind of request that needs the right. `None` if every request of the API needs it.
     pub case: Option<RightCase>,
     pub denial: Denial,
     pub error: ErrorCode,
@@ -121,9 +121,9 @@ pub struct Right {
 pub enum Denial {
     /// The whole request fails.
     Request,
-    /// The topic, group or other entry fails. An answer that lists all of them leaves it out.
+    /// Only the topic, group or other entry of the request fails. A response that lists all entries leaves it out.
     Entry,
-    /// The answer leaves the resource out, without an error.
+    /// The response leaves the resource out, without an error.
     LeftOut,
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Entries in a chunk before it is split.
+/// The maximum number of entries in a chunk. A chunk that grows beyond it is split.
 const CHUNK_MAX: usize = 128;
 
 /// An ordered map whose clones share memory.
@@ -167,7 +167,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         let keep = if index + 1 == self.chunks.len() { CHUNK_MAX } else { CHUNK_MAX / 2 };
         let lower = Arc::make_mut(&mut self.chunks[index]);
         let upper = lower.split_off(keep);
-        // The vector doubled its capacity for one entry, and may not change for a long time.
+        // Free the spare capacity. The vector has just doubled it for a single entry, and this chunk may not change for a long
+        // time.
         lower.shrink_to_fit();
         self.chunks.insert(index + 1, Arc::new(upper));
     }

@@ -2,7 +2,7 @@
 
 use ottla_protocol::Str;
 
-/// Longest name. The folder of a partition must fit into the 255 bytes of a file name.
+/// The maximum length of a topic name. The name of a partition directory must fit into the 255 bytes of a file name.
 pub const LENGTH_MAX: usize = 249;
 
 /// Topic of the metadata log. Clients may not create or delete it.
@@ -44,7 +44,8 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// Whether the last record of each key must stay. Kafka's share coordinator trims its topic itself.
+/// Whether the topic holds state for which the last record of each key must be kept: the internal topics and `_schemas`.
+/// `__share_group_state` is an exception, because the share coordinator deletes its old records itself.
 pub(crate) fn has_compacted_state(name: &str) -> bool {
     is_internal(name) && name != SHARE_GROUP_STATE || name == SCHEMAS
 }

@@ -1,4 +1,5 @@
-//! Counters of a share partition's records, by state and by event, for metrics and status output.
+//! Counters of a share partition's records, by state and by event, for metrics and status output. A record is finished once it is
+//! accepted or archived.
 
 pub use ottla_protocol::private_fields::QueueCounts;
 

@@ -48,11 +48,12 @@ pub struct DeadLetterBatch {
     pub group: String,
     pub topic: String,
     pub partition: i32,
-    /// The current wall-clock time. With the original record's timestamp, retention might delete the dead letter at once.
+    /// The timestamp of the dead letters, which is the current wall-clock time. If they had the timestamps of the original records,
+    /// retention might delete them at once.
     pub timestamp: i64,
     pub keeps_headers: bool,
-    /// An original batch may begin before this start of the log. Its records below it count as deleted, so no dead letter copies
-    /// them.
+    /// The log start offset of the source partition. A batch may begin below it, but the records below it count as deleted, so no
+    /// dead letter copies them.
     pub log_start: i64,
     /// Limit for the size of the batch. Only the first dead letter may exceed it.
     pub max_bytes: usize,

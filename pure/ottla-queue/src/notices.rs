@@ -1,4 +1,5 @@
-//! Events of a share partition that an operator should know of, collected for the node's log, and the limits that it may reach.
+//! Notices: events of a share partition that an operator should know of, collected for the node's log. Also names the limits that a
+//! share partition may reach.
 
 use crate::dead_letters::DeadLetterCause;
 
@@ -7,7 +8,7 @@ use crate::dead_letters::DeadLetterCause;
 pub struct QueueNotice {
     pub kind: NoticeKind,
     pub records: u64,
-    /// The offset of the first of them.
+    /// The offset of the first of these records.
     pub offset: i64,
 }
 
@@ -33,12 +34,12 @@ pub enum QueueLimit {
     Keys,
 }
 
-/// The first notice is logged at once. Later ones are aggregated for this time.
+/// The first notice is logged at once. Later events are collected for this long, and then logged together.
 const PAUSE_MS: i64 = 5000;
 
 #[derive(Debug, Default)]
 pub(crate) struct PendingNotices {
-    /// One of each kind at most.
+    /// The notices that have not been logged yet, at most one of each kind.
     notices: Vec<QueueNotice>,
     quiet_until_ms: i64,
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Keys are identified by a hash. Two keys with the same hash wait for each other, and both stay in order.
+/// The unfinished records that have a key, by offset and by key. Keys are identified by a hash. If two keys have the same hash,
+/// their records wait for each other, so both keys still stay in order.
 #[derive(Debug, Default)]
 pub(crate) struct KeyOrder {
     by_offset: BTreeMap<i64, u64>,
@@ -20,7 +21,7 @@ impl KeyOrder {
         self.by_key.insert((key, offset));
     }
 
-    /// The offsets among these that wait for an older record.
+    /// The offsets in this range that must wait, because an older record with the same key is unfinished.
     pub(crate) fn blocked(&self, offsets: Range<i64>) -> Vec<i64> {
         let keyed = self.by_offset.range(offsets);
         let blocked = keyed.filter(|(offset, key)| self.oldest(**key) != Some(**offset));

@@ -2,6 +2,9 @@
 //!
 //! Acquisition locks, delays and back-offs exist only here, in memory. The share coordinator stores the start offset, and the state
 //! and delivery count of the offset ranges after it. An acknowledgement takes effect once it is stored.
+//!
+//! A record is finished once it is accepted or archived. The group gives up on a record that is rejected, reaches the delivery
+//! limit, or outlives its time to live.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -43,9 +46,9 @@ pub struct SharedQueue {
     /// If the group must inspect records before it delivers them (`QueueRules::scans`), only offsets below this one are offered.
     scanned: i64,
     is_node_full: bool,
-    /// The most offset ranges that the share coordinator can store.
+    /// The maximum number of offset ranges that the share coordinator can store for this partition.
     ranges_max: i64,
-    /// The wall time at which the last record with a shortened delay is due.
+    /// The wall-clock time at which the last record is due whose delay was shortened to fit the topic's retention.
     shortened_until_ms: i64,
     order: KeyOrder,
     ahead: DueExcerpts,
@@ -60,12 +63,12 @@ pub struct SharedQueue {
     notices: PendingNotices,
 }
 
-/// The two clocks, in milliseconds.
+/// The current time on the monotonic clock and on the wall clock, in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueTime {
-    /// For locks and back-off.
+    /// The monotonic time, which is used for acquisition locks and back-offs.
     pub monotonic_ms: i64,
-    /// For the times in records.
+    /// The wall-clock time, which is compared with the timestamps and headers of records.
     pub wall_ms: i64,
 }
 
@@ -74,7 +77,7 @@ impl SharedQueue {
         &self.rules
     }
 
-    /// The counts, without the names of the group and the partition.
+    /// The numbers of records in each state. The names of the group and the partition are not filled in.
     pub fn counts(&self) -> QueueCounts {
         let sums = self.spans.sums();
         QueueCounts {
@@ -90,7 +93,7 @@ impl SharedQueue {
         }
     }
 
-    /// The events since the last call.
+    /// Returns how many records each kind of event has affected since the last call, and resets these counters.
     pub fn take_totals(&mut self) -> QueueTotals {
         std::mem::take(&mut self.totals)
     }
@@ -100,12 +103,13 @@ impl SharedQueue {
         self.notices.take(self.now.monotonic_ms, is_last)
     }
 
-    /// Whether any waiting record has a shortened delay, and so will be delivered earlier than it asked for.
+    /// Whether any waiting record will be delivered earlier than requested, because its delay was shortened to fit the topic's
+    /// retention.
     pub fn has_shortened_delays(&self) -> bool {
         self.now.wall_ms < self.shortened_until_ms
     }
 
-    /// Offers records again after a delivery has failed.
+    /// Makes records available again after a failed delivery. If the group has a back-off, they first wait for it to end.
     fn reopen(&mut self, offsets: Range<i64>, count: i16) {
         if planted(Plant::ShareKeyFreedByRelease) {
             self.free_keys(offsets.clone());

@@ -1,4 +1,7 @@
 //! `LogReading`: the batches that a share partition has asked for, collected from one or more reads of the log.
+//!
+//! To examine a record is to read its key and headers, which decide when it may be delivered. An excerpt is a cached copy of a
+//! batch that has only some of its records.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hasher};
@@ -18,8 +21,8 @@ use crate::rules::{QueueRules, TimeRule};
 pub(crate) const UNPACKED_BYTES_MAX: usize = 256 << 20;
 /// Wanted ranges that are at most this many offsets apart are fetched with one read.
 const NEAR_OFFSETS: i64 = 64;
-/// A reading ends after this many aborted batches and gaps. They do not count towards the byte limit, so they need a limit of their
-/// own.
+/// Reading stops after this many aborted batches and ranges that compaction has removed. They do not count towards the byte limit,
+/// so they need a limit of their own.
 const EMPTY_RANGES_MAX: usize = 1000;
 /// Batches up to this size are examined on the current thread, which is faster than switching to another.
 const LIGHT_BYTES: usize = 32 << 10;
@@ -40,18 +43,18 @@ pub struct LogReading {
     max_bytes: usize,
     /// The first batch is kept even if it is larger than `max_bytes`.
     keeps_first: bool,
-    /// The total bytes and (next field) offsets of `batches`.
+    /// The total size of `batches` in bytes. The next field is the number of offsets in them.
     bytes: usize,
     offsets: usize,
     /// Cached parts of batches that save a read of the log, in offset order.
     excerpts: VecDeque<ReadBatch>,
-    /// In offset order.
+    /// The batches that were read, in offset order.
     pub(crate) batches: Vec<ReadBatch>,
     /// Offsets without a record to deliver: compaction has removed them, or their transaction was aborted.
     pub(crate) empty_ranges: Vec<Range<i64>>,
     /// The end of the offsets that were read.
     pub(crate) end: i64,
-    /// In offset order. Empty before [`LogReading::examine`].
+    /// The properties of the examined records, in offset order. Empty before [`LogReading::examine`].
     pub(crate) facts: Vec<RecordFacts>,
 }
 
@@ -108,7 +111,7 @@ pub(crate) struct RecordFacts {
 }
 
 impl LogReading {
-    /// `wanted` is in order.
+    /// Starts reading the offset ranges in `wanted`, which must be sorted.
     pub fn new(wanted: Vec<Range<i64>>, max_bytes: usize, keeps_first: bool) -> LogReading {
         LogReading {
             wanted: wanted.clone().into(),
@@ -138,7 +141,7 @@ impl LogReading {
         while let Some(next) = self.wanted.front().map(|range| range.start)
             && let Some(batch) = self.excerpts.pop_front_if(|one| one.offsets().start <= next)
         {
-            // A read of the log may have brought the batch already.
+            // An earlier read of the log may already have returned this batch.
             let end = batch.offsets().end;
             if end <= next {
                 continue;
@@ -151,7 +154,8 @@ impl LogReading {
         }
     }
 
-    /// The offsets to read next, and the most bytes that are of use. The read must return at least one batch.
+    /// The offsets to read next, and the maximum number of bytes that the read should return. It must return at least one batch,
+    /// even a larger one.
     pub fn next_read(&self) -> Option<(Range<i64>, usize)> {
         let mut offsets = self.wanted.front()?.clone();
         for next in self.wanted.iter().skip(1) {
@@ -209,7 +213,7 @@ impl LogReading {
         Ok(())
     }
 
-    /// Returns the first of the wanted offsets below `end`, if there is one.
+    /// Removes the offsets below `end` from those that are still wanted, and returns the first of them, if there is one.
     fn take_wanted_below(&mut self, end: i64) -> Option<i64> {
         let first = self.wanted.front().map(|first| first.start).filter(|first| *first < end)?;
         while self.wanted.pop_front_if(|range| range.end <= end).is_some() {}
@@ -346,8 +350,8 @@ impl RecordFacts {
     }
 }
 
-/// The time that a rule gives a record, and whether its header is unreadable. If the header occurs several times, the last one is
-/// used.
+/// The time at which the record is due or expires according to `rule`, and whether the header that the rule names cannot be parsed.
+/// If the header occurs several times, the last one is used.
 fn time_of(record: &RecordRef<'_>, rule: &TimeRule, since_ms: Option<i64>) -> (Option<i64>, bool) {
     let header = rule.header.as_ref().and_then(|name| {
         record.headers().filter(|(key, _)| *key == name.as_bytes()).last().map(|(_, value)| value)

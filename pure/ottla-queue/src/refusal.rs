@@ -2,7 +2,7 @@
 
 use ottla_protocol::ErrorCode;
 
-/// The answer to a request, or to one partition in it, that is not served.
+/// The error with which a request, or one partition in it, is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueRefusal {
     pub code: ErrorCode,

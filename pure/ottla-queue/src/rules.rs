@@ -5,17 +5,17 @@
 pub struct QueueRules {
     pub lock_ms: i64,
     pub delivery_limit: i16,
-    /// `share.partition.max.record.locks`: the most offsets in flight from the start offset on. If the group may deliver out of
-    /// order, it limits the acquired records instead.
+    /// `share.partition.max.record.locks`: the maximum number of offsets in flight, counted from the start offset. If the group may
+    /// deliver out of order, it limits the number of acquired records instead.
     pub locks_max: i64,
     pub may_renew: bool,
     pub has_dead_letters: bool,
     pub backoff: Option<RetryBackoff>,
     /// The time before which a record is not delivered. Its `after_ms` counts from the record's timestamp.
     pub delay: TimeRule,
-    /// No delay is longer, because the topic's retention would delete the record.
+    /// The maximum delay. With a longer one, the topic's retention would delete the record before it is delivered.
     pub delay_max_ms: Option<i64>,
-    /// The time from which a record is not delivered. Its `after_ms` counts from the end of the delay.
+    /// The time at which a record expires, and is no longer delivered. Its `after_ms` counts from the end of the delay.
     pub time_to_live: TimeRule,
     pub orders_by_key: bool,
 }
@@ -68,7 +68,7 @@ impl RetryBackoff {
 /// Computes a time for each record: from a header, or else as a fixed duration after a base time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TimeRule {
-    /// The name of a header with a time, as text.
+    /// The name of the record header whose value is the time, written as text.
     pub header: Option<String>,
     pub after_ms: Option<i64>,
 }

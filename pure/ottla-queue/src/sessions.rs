@@ -9,7 +9,7 @@ use crate::spans::LockHolder;
 /// The epochs of a request that opens a session, and of one that closes it.
 const FIRST_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
-/// Limit of the partitions in one session.
+/// The maximum number of partitions in one session.
 const PARTITIONS_MAX: usize = 10_000;
 
 /// The share sessions of one node. A session belongs to the connection that opened it.
@@ -44,7 +44,7 @@ struct OpenShareSession {
     holder: LockHolder,
     connection: u64,
     next_epoch: i32,
-    /// In the order in which they were added.
+    /// The session's partitions, in the order in which they were added.
     partitions: Vec<SessionPartition>,
     /// Each partition, and whether the next response must list it even if it has no records.
     is_owed: BTreeMap<SessionPartition, bool>,
@@ -104,14 +104,14 @@ impl ShareSessionTable {
         session.change(added, &[]);
         let turn =
             ShareSessionContext { holder, partitions: session.partitions.clone(), is_final: false };
-        // A reference into the request would keep all of it in memory.
+        // Copy the strings, because a reference into the request would keep the whole request in memory.
         let key = ShareSessionKey { group: key.group.detach(), member: key.member.detach() };
         self.by_connection.insert((connection, key.clone()));
         self.sessions.insert(key, session);
         Ok(turn)
     }
 
-    /// Admits a later request. ShareFetch and ShareAcknowledge count up the same epoch.
+    /// Accepts a request for an existing session. ShareFetch and ShareAcknowledge increment the same session epoch.
     ///
     /// # Errors
     /// SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH, or INVALID_REQUEST for too many partitions.
@@ -171,7 +171,8 @@ impl ShareSessionTable {
         if pause_ms >= i64::from(timeout_ms) / 2 { session.partitions.clone() } else { added }
     }
 
-    /// Whether an answer lists a partition that has no records for it: if it is new, has an error, or had one last time.
+    /// Whether the response must list a partition although it has no records. It must if the partition is new in the session, has
+    /// an error, or had an error in the previous response.
     pub fn lists(
         &mut self,
         key: &ShareSessionKey,

@@ -1,4 +1,5 @@
-//! The state of every offset from the start to the end of a share partition, as disjoint ranges. It knows nothing of batches.
+//! The state of every offset from the start to the end of a share partition, kept as disjoint offset ranges (spans). The ranges are
+//! independent of the batches in the log. An offset is finished once its record is accepted or archived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,16 +10,16 @@ use std::ops::Range;
 pub(crate) struct SpanMap {
     start: i64,
     end: i64,
-    /// By first offset.
+    /// All ranges, by their first offset.
     spans: BTreeMap<i64, StoredSpan>,
     /// First offsets of the available ranges.
     available: BTreeSet<i64>,
-    /// Time and first offset of the ranges that wait for each timer.
+    /// One set for each kind of timer, with the deadline and the first offset of each range that waits for such a timer.
     timers: [BTreeSet<(i64, i64)>; 3],
     sums: SpanSums,
 }
 
-/// The owner of acquisition locks: a share session, or a lease.
+/// The owner of acquisition locks: a share session, or a lease, which is a request that locks records without a share session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LockHolder(pub u32);
 
@@ -40,13 +41,13 @@ pub(crate) enum SpanState {
     BackingOff {
         until_ms: i64,
     },
-    /// Waits for a time of the wall clock.
+    /// The record is delayed until this wall-clock time.
     Delayed {
         due_ms: i64,
     },
-    /// Waits for an older record of its key.
+    /// The record waits until an older record with the same key is finished.
     Blocked,
-    /// Waits until its dead letter is written.
+    /// The group has given up on the record, which waits until it has been written to the dead-letter topic.
     Archiving,
     Finished,
 }
@@ -77,7 +78,8 @@ pub(crate) struct SpanSums {
     pub(crate) archiving: i64,
     pub(crate) finished: i64,
     pub(crate) retried: i64,
-    /// The most ranges that the share coordinator may have to store. Each held offset may become one.
+    /// An upper bound for the number of ranges that the share coordinator has to store. Each acquired offset counts as one, because
+    /// it may be acknowledged on its own.
     pub(crate) stored_ranges: i64,
 }
 
@@ -104,7 +106,7 @@ impl SpanMap {
         self.start
     }
 
-    /// Offsets from here on are available, and were never delivered.
+    /// The end of the tracked offsets. All offsets from here on are available, and were never delivered.
     pub(crate) fn end(&self) -> i64 {
         self.end
     }
@@ -193,7 +195,7 @@ impl SpanMap {
         true
     }
 
-    /// Moves the start up to `start`. It never falls.
+    /// Moves the start offset up to `start`, and drops the ranges below it. The start offset never decreases.
     pub(crate) fn cut_below(&mut self, start: i64) {
         if start > self.start {
             self.clear(self.start..start);

@@ -10,7 +10,7 @@ const LARGE_COPIES_MAX: usize = 2;
 /// A broker may receive up to this many replicas at once, if together they have at most `SMALL_BYTES_MAX` bytes.
 const SMALL_COPIES_MAX: usize = 20;
 const SMALL_BYTES_MAX: i64 = 16 << 20;
-/// Limit of moves in one round.
+/// The maximum number of moves in one round.
 const MOVES_MAX: usize = 1_000;
 
 /// Selects the moves that begin now from those that are due. Reassignments that someone else has begun count towards the limits
@@ -22,7 +22,7 @@ pub(super) fn admit(view: &BalanceView, due: Vec<&ProposedMove>) -> Vec<Proposed
         *sums = (sums.0 + 1, sums.1 + bytes);
     };
     for partition in view.topics.values().flatten() {
-        // A copy without a live in-sync source writes nothing, so it must not hold up other moves.
+        // A new replica copies nothing while its partition has no live in-sync replica, so it must not hold up other moves.
         let is_up = |id: i32| view.brokers.get(&id).is_some_and(|broker| broker.is_up);
         let has_source =
             || partition.replicas.iter().any(|one| one.is_in_sync && is_up(one.broker));

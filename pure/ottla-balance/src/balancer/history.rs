@@ -1,4 +1,4 @@
-//! Figures that need more than one report: the peak size of each partition, and its traffic.
+//! Statistics that are computed from several successive reports of the brokers: the peak size of each partition, and its traffic.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use super::BalancerSettings;
 use crate::load::{LoadNotes, TrafficByPartition, traffic_between};
 use crate::view::BalanceView;
 
-/// Peak sizes are kept per period of this many intervals. A peak is remembered for its own period and the next.
+/// Peak sizes are kept per period, which lasts this many of the balancer's intervals. A peak is remembered during its own period
+/// and the next one.
 const PEAK_INTERVALS: i64 = 720;
 
 #[derive(Debug, Default)]

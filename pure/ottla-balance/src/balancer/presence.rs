@@ -14,8 +14,8 @@ struct PresencePeriod {
     /// The epoch in which the broker is unfenced. `None` while it is down, even if it registers again and again.
     epoch: Option<i64>,
     since_ms: i64,
-    /// `ottla.balance.absent.ms` counts from here: the beginning of the period, or the end of an outage. The brokers of a zone return
-    /// one after the other, and the first one must not get the replicas of the rest.
+    /// The time from which `ottla.balance.absent.ms` counts: when the broker went down, or when an outage of many brokers ended.
+    /// The brokers of a zone return one after the other, and the first one must not get the replicas of the others.
     absent_since_ms: i64,
 }
 
@@ -121,7 +121,7 @@ fn brokers_of_lost_racks(view: &BalanceView) -> BTreeSet<i32> {
     racks.into_values().filter(is_lost).flatten().collect()
 }
 
-/// One sentence for each cause.
+/// Turns pairs of a cause and a broker id into one sentence for each cause, for the balancer's report.
 fn sentences(mut waits: Vec<(&str, i32)>) -> Vec<String> {
     waits.sort_unstable();
     let sentence = |same: &[(&str, i32)]| {

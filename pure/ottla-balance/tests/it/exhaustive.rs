@@ -40,7 +40,8 @@ fn masks(view: &BalanceView) -> Vec<u32> {
     partitions.map(|one| ids(one).iter().map(|id| 1 << id).sum()).collect()
 }
 
-/// The best of all placements: by racks, topics, bytes, and then copies.
+/// The best of all placements. They are compared by their spread over racks, then of topics, then of bytes, and last by the number
+/// of replicas to copy.
 fn best(view: &BalanceView, racks: &[usize]) -> Placement {
     let same_size = |own: &u32| {
         (1..1 << racks.len()).filter(|mask: &u32| mask.count_ones() == own.count_ones()).collect()
@@ -57,7 +58,8 @@ fn best(view: &BalanceView, racks: &[usize]) -> Placement {
     all.min_by_key(|one| (one.unevenness, !one.has_even_bytes, one.copies)).unwrap()
 }
 
-/// Goal: from any start, racks and topics become as even as they can be, with few copies more than the fewest.
+/// Goal: from any initial placement, replicas become as evenly spread over racks and per topic as possible, and the plan copies
+/// hardly more replicas than the best solution.
 #[test]
 fn racks_and_topics_are_as_even_as_possible() {
     let (mut made, mut fewest) = (0, 0);

@@ -104,7 +104,7 @@ fn a_full_disk_is_relieved_within_its_broker_first() {
     let mut view = with_full_disk(&[1_000, 200]);
     let moves = settle(&mut view, 1);
     let within = moves.iter().map(|one| (one.from == one.to, one.directories.len()));
-    // 900 MiB must become 700, and the second disk takes 140 at most.
+    // The first disk must go from 900 MiB down to 700, and the broker's second disk can take at most 140 of that.
     assert_eq!(within.collect::<Vec<_>>(), [(true, 1), (true, 1), (false, 0), (false, 0)]);
     assert_eq!(moves[0].reason.to_string(), "a disk of broker 0 is 90 % full");
 }
@@ -150,7 +150,7 @@ fn brokers_on_one_full_disk_are_balanced() {
 
 #[test]
 fn the_last_whole_copy_stays() {
-    // Broker 0 leaves. The damaged replicas, and whether the partition may move.
+    // Broker 0 is decommissioned. Each case has the brokers with damaged replicas, and whether the partition may move.
     for (damaged, moves) in [(&[][..], true), (&[0], true), (&[1], true), (&[1, 2], false)] {
         let mut view = cluster(&[0; 4]);
         let replicas = &mut add(&mut view, "t", &[0, 1, 2], MIB).replicas;

@@ -8,7 +8,7 @@ use ottla_random::SplitMix;
 
 pub(crate) const MIB: i64 = 1 << 20;
 
-/// Different brokers among the first `brokers`.
+/// `count` distinct random broker ids, all below `brokers`.
 pub(crate) fn any_replicas(rng: &mut SplitMix, brokers: usize, count: usize) -> Vec<i32> {
     let mut left: Vec<i32> = (0..brokers as i32).collect();
     (0..count.min(brokers)).map(|_| left.remove(rng.below(left.len()))).collect()
@@ -121,7 +121,8 @@ pub(crate) fn copies(moves: &[ProposedMove]) -> usize {
     moves.iter().map(ProposedMove::copies).sum()
 }
 
-/// For each broker, the sum of `of` over these partitions and its position among their replicas.
+/// For each broker, the sum of `of` over its replicas of these partitions. `of` gets the partition and the replica's position in
+/// the replica list.
 pub(crate) fn sums<'a>(
     view: &BalanceView,
     partitions: impl IntoIterator<Item = &'a PartitionView>,

@@ -22,8 +22,8 @@ pub struct Environment {
     pub notes: Vec<String>,
     /// Warnings about variables that users expect to have an effect, but that have none.
     pub warnings: Vec<String>,
-    /// A variable that only the start script of a container image reads. With such an image, Kafka listens on all
-    /// interfaces.
+    /// The name of a variable that is set and that only the start script of a container image reads. In such an image, Kafka
+    /// listens on all interfaces.
     pub image: Option<String>,
     /// `zookeeper.connect`. It is not a setting of the node, but brokers in containers use that address to find each other.
     pub zookeeper: Option<Setting>,
@@ -67,8 +67,8 @@ impl Environment {
             self.image = Some(variable.to_owned());
         }
         match meaning(variable) {
-            // A number is a port. If there is a service called kafka, Kubernetes sets the variable to
-            // tcp://10.0.0.1:9092.
+            // Accept `KAFKA_PORT` only if it is a number. If there is a service called kafka, Kubernetes sets the variable to a URL
+            // such as tcp://10.0.0.1:9092.
             _ if variable == "KAFKA_PORT" && is_number() => {
                 self.set("port".into(), variable, value)
             }
@@ -106,7 +106,7 @@ impl Environment {
         self.settings.push(Setting { key, value: value.to_owned(), origin });
     }
 
-    /// `KAFKA_CFG_X` wins over `KAFKA_X`, in any order.
+    /// Lets `KAFKA_CFG_X` override `KAFKA_X`, whichever of the two variables comes first.
     fn finish(&mut self) {
         self.settings.sort_by_key(|setting| {
             matches!(&setting.origin, SettingOrigin::Environment { variable } if variable.starts_with(CFG))
@@ -210,7 +210,8 @@ fn is_ignored(variable: &str) -> bool {
         || PREFIXES.iter().any(|prefix| variable.starts_with(prefix))
 }
 
-/// Ottla's variables that are no settings, without `OTTLA_`. The logger, the commands or the image read them.
+/// The `OTTLA_*` variables that are not configuration keys, without their prefix. The logger, the commands or the container image
+/// read them.
 const OF_PROCESS: &[&str] = &[
     "BOOTSTRAP",
     "COMMAND_CONFIG",

@@ -3,7 +3,7 @@
 use super::ParseError;
 use crate::setting::{Setting, SettingOrigin};
 
-/// Limit for the entries of a file, because an entry takes far more memory than its shortest possible line.
+/// The maximum number of entries of a file, because an entry takes far more memory than its shortest possible line.
 const ENTRIES_MAX: usize = 200_000;
 
 /// All entries, in the order of the file. As in Java, the last entry of a key wins.

@@ -61,7 +61,7 @@ pub fn is_latin1(bytes: &[u8]) -> bool {
     }) && !is_utf8
 }
 
-/// `None` if a character is incomplete.
+/// Decodes UTF-16. Returns `None` if a character is incomplete.
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
     let (units, rest) = bytes.as_chunks::<2>();
     let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(unit)).collect();

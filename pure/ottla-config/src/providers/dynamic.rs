@@ -1,4 +1,9 @@
-//! Placeholders in the dynamic settings of brokers. The cluster stores them as written, and each node resolves them.
+//! Resolves config provider placeholders, such as `${file:/path:key}`, in dynamic broker settings (those set with AlterConfigs).
+//! The cluster's metadata stores the placeholders, and each node replaces them with values from its own files and environment.
+//!
+//! `Layers` holds the settings that the node currently uses, both from its startup and dynamic ones. `broker` is the dynamic
+//! settings of this broker, and `default` is the dynamic defaults of all brokers. `Outside` gives access to files and environment
+//! variables.
 
 use super::{PROVIDERS, Providers, java_property};
 use crate::concealed::ProvidedValue;
@@ -9,30 +14,33 @@ use crate::placeholder::has_placeholder;
 use crate::resolve::Overrides;
 use crate::{keys, list, value};
 
-/// Dynamic settings without placeholders.
+/// The result of `look_up_dynamic`: the dynamic settings, with their placeholders replaced by values.
 #[derive(Debug)]
 pub struct LookedUp {
-    /// The node's previous layers, extended with the newly resolved values that must not be shown.
+    /// The settings that were passed in, unchanged except that they now also record which values config providers have just
+    /// returned. DescribeConfigs and the log use that record to hide such values.
     pub layers: Layers,
     pub broker: Overrides,
     pub default: Overrides,
-    /// Each key that has no valid value here, with the reason. Such a key has the value that the layers had, or
-    /// [`NO_USERS`].
+    /// The keys whose placeholders gave no valid value on this node, each with an error message. Such a key keeps its previous
+    /// dynamic value. If it had none, it is left out, except that a JAAS configuration of SASL/PLAIN becomes [`NO_USERS`].
     pub faults: Vec<(String, String)>,
 }
 
-/// Replaces a dynamic JAAS configuration of PLAIN that could never be resolved on this node. Otherwise the users from the startup
-/// settings would apply again, with the passwords that the dynamic setting has revoked.
+/// A JAAS configuration of SASL/PLAIN with which nobody can log in. It is used when the placeholders in a dynamic JAAS
+/// configuration cannot be resolved, and there is no previous dynamic value. If the key were left out instead, the users from the
+/// startup settings would apply again, including passwords that the dynamic setting has revoked.
 pub const NO_USERS: &str = "PlainLoginModule required unresolved=true;";
 
-/// Whether [`look_up_dynamic`] changes or rejects this value of a broker key. A stored password with `${NAME}` stays as
-/// it is, so that its users can still log in.
+/// Whether this value has a placeholder that [`look_up_dynamic`] must resolve. Keys that have no effect in Ottla are not resolved.
+/// `${NAME}` names no provider and is not a placeholder, so a stored password that contains such text keeps working.
 pub fn needs_lookup(key: &str, text: &str) -> bool {
     let def = keys::find_broker(key).filter(|def| def.effect == KeyEffect::InEffect);
     def.is_some() && has_placeholder(text)
 }
 
-/// Resolves the dynamic settings of this broker and those of all brokers. It may read files.
+/// Replaces the placeholders in the dynamic settings of this broker (`broker`) and of all brokers (`default`). It may block,
+/// because config providers read files.
 pub fn look_up_dynamic(layers: &Layers, mut broker: Overrides, mut default: Overrides) -> LookedUp {
     let mut providers =
         layers.outside().map(|outside| providers(outside, layers, &broker, &default));
@@ -64,8 +72,10 @@ pub fn look_up_dynamic(layers: &Layers, mut broker: Overrides, mut default: Over
     LookedUp { layers: layers.clone().with_provided(provided), broker, default, faults }
 }
 
+/// Added to the error message when [`NO_USERS`] takes effect.
 const LOCKED: &str = "; with this setting nobody can log in by PLAIN on that listener";
 
+/// Replaces the placeholders in `written`, and checks that the result is a valid value of the key.
 fn valid_value(
     providers: Option<&mut Providers<'_>>,
     key: &str,
@@ -80,8 +90,9 @@ fn valid_value(
     }
 }
 
-/// The config providers for dynamic settings. Dynamically declared providers are used only if the node declares none itself, so
-/// that a client cannot bypass the node's allowlists.
+/// Chooses the config providers that resolve the dynamic settings. If the node's startup settings declare providers, only those are
+/// used, so that a client cannot declare a provider that bypasses their limits on paths and variables. Otherwise the providers
+/// declared in the dynamic settings are used, limited to the classes that `KAFKA_OPTS` allows if it has such a list.
 fn providers<'a>(
     outside: &'a Outside,
     layers: &Layers,

@@ -8,12 +8,13 @@ use crate::value;
 
 /// The dynamic settings of this broker, and those of all brokers.
 type Levels = [Overrides; 2];
-/// The index of a level, and a key in it.
+/// The position of a dynamic setting: an index into `Levels`, and a key.
 type KeyPlace = (usize, String);
 
 impl BrokerConfig {
-    /// A snapshot of the same node with as many of these dynamic values as are valid here, by the rules of the configuration and by
-    /// `check`. Also returns an error for each key that is left out. Such a key keeps the value that it has in `self`.
+    /// Builds a new configuration of the same node with as many of these dynamic values as are valid here, according to the
+    /// configuration's own rules and to `check`. Also returns an error for each key that is left out. Such a key keeps the value
+    /// that it has in `self`.
     pub fn with_valid_dynamic(
         &self,
         broker: Overrides,
@@ -72,7 +73,7 @@ fn differences(one: &Levels, other: &Levels) -> Vec<KeyPlace> {
     places
 }
 
-/// `levels`, but with the value that `source` has in one place.
+/// A copy of `levels` in which one key of one level has the value that it has in `source`.
 fn with_value(levels: &Levels, (level, name): &KeyPlace, source: &Levels) -> Levels {
     let mut levels = levels.clone();
     match source[*level].get(name) {

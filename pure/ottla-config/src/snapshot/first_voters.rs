@@ -1,11 +1,11 @@
-//! The controllers that become voters by themselves, in a quorum whose voters can change (ADR 50).
+//! Decides which controllers ask to become voters without an operator's command, in a dynamic quorum (KIP-853, ADR 50).
 
 use super::BrokerConfig;
 use crate::address::{HostPort, VoterAddress};
 
 impl BrokerConfig {
-    /// Whether this controller asks to become a voter, until it is one. `is_new` says that its directory is empty, and
-    /// that nobody has formatted it. `controller.quorum.auto.join.enable` decides instead if it is set.
+    /// Whether this controller asks to join the voters, and stops asking once it is one. `is_new` is true if its directory is empty
+    /// and was never formatted. The result is false if `controller.quorum.auto.join.enable` is set, because that key then decides.
     pub fn joins_voters_once(&self, is_new: bool) -> bool {
         let is_server = self.quorum.bootstrap_servers.iter().any(|server| self.is_own(server));
         self.is_controller()

@@ -12,7 +12,7 @@ const DIRECTORIES_MAX: usize = 64;
 /// The supported SASL mechanisms.
 const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 
-/// Two keys with their values. The first one must not be above the second.
+/// Two keys with their values. The first value must not be greater than the second.
 type OrderedKeys = ((&'static str, i64), (&'static str, i64));
 
 impl BrokerConfig {

@@ -1,5 +1,6 @@
-//! `uniform` for members with different subscriptions. First each free partition goes to the subscriber with the fewest
-//! partitions, then partitions move from the most to the least loaded subscribers of each topic.
+//! The `uniform` assignor, for members with different subscriptions. A member's load is its number of partitions. First each
+//! unassigned partition goes to the least loaded subscriber of its topic. Then partitions move from the most loaded to the least
+//! loaded subscribers of each topic.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! `uniform` for members with equal subscriptions. The numbers of partitions differ by at most one, and a partition moves only if
-//! this balance requires it.
+//! The `uniform` assignor, for members with equal subscriptions. The members' numbers of partitions differ by at most one, and a
+//! partition moves only if this balance requires it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,7 +8,8 @@ use ottla_protocol::Uuid;
 
 use super::{Candidate, TopicPartitions, give};
 
-/// Assigns those of the `ready` partitions that have subscribers. Returns one assignment for each candidate.
+/// Assigns the partitions in `ready`, whose share state is initialized, to the subscribers of their topics. Returns one assignment
+/// for each candidate.
 pub fn assign(candidates: &[Candidate], ready: &TopicPartitions) -> Vec<TopicPartitions> {
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (member, candidate) in candidates.iter().enumerate() {

@@ -27,15 +27,16 @@ pub struct GroupClient {
     pub client_host: Str,
 }
 
-/// A heartbeat of a consumer group of KIP-848, with everything that it needs from outside.
+/// A ConsumerGroupHeartbeat request (KIP-848), together with the context that the coordinator needs to handle it.
 #[derive(Debug, Clone)]
 pub struct MemberHeartbeat {
     pub version: i16,
     pub client: GroupClient,
-    /// Id for a member that has none. From version 1 on clients choose their ids.
+    /// The member id to use if the request has none. From version 1 on, clients choose their own ids.
     pub new_member_id: Str,
     pub times: ConsumerGroupTimes,
-    /// Regular expressions match only the topics that this client may describe. `None` if it may describe all.
+    /// The client's identity for ACL checks, because its regular expressions match only topics that it may describe. `None` if it
+    /// may describe all topics.
     pub requester: Option<Box<Requester>>,
     pub request: ConsumerGroupHeartbeatRequest,
 }
@@ -74,7 +75,7 @@ pub enum ShardCommand {
         image: Arc<MetadataImage>,
         command: StreamsCommand,
     },
-    /// A member of a consumer group of KIP-848.
+    /// A heartbeat from a member of a consumer group (KIP-848).
     ConsumerGroupHeartbeat {
         token: GroupToken,
         image: Arc<MetadataImage>,
@@ -91,7 +92,7 @@ pub enum ShardCommand {
         group: Str,
         command: ShareGroupCommand,
     },
-    /// The topics are resolved: each has its name and, if known, its id.
+    /// Commits offsets. The caller has resolved the topics: each has its name and, if known, its id.
     OffsetCommit {
         token: GroupToken,
         version: i16,
@@ -104,14 +105,14 @@ pub enum ShardCommand {
         producer: TransactionalProducer,
         request: OffsetCommitRequest,
     },
-    /// The topics are resolved: each has its name and, if known, its id.
+    /// Fetches committed offsets. The caller has resolved the topics: each has its name and, if known, its id.
     OffsetFetch {
         token: GroupToken,
         image: Arc<MetadataImage>,
         require_stable: bool,
         group: offset_fetch_request::OffsetFetchRequestGroup,
     },
-    /// The caller has checked that the topics exist.
+    /// Deletes committed offsets. The caller has checked that the topics exist.
     OffsetDelete {
         token: GroupToken,
         request: OffsetDeleteRequest,

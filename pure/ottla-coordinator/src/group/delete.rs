@@ -21,7 +21,8 @@ pub(crate) fn delete(
     step: &mut GroupStep,
     group_ids: &[Str],
 ) -> Vec<DeletableGroupResult> {
-    // If only some of the records are written, the group has fewer offsets, and can be deleted again.
+    // The records may be split across batches. If only some of them are written, the group just has fewer offsets, and the client
+    // can delete it again.
     step.decision.separable = true;
     // A group that is named many times gets its tombstones once.
     let mut outcomes = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! Member events: the causes of rebalances, and rejected joins. The shard returns them as effects of a decision, so that the broker
-//! can log and show them.
+//! Member events: the causes of rebalances, and rejected joins. The coordinator returns them with the result of a command, so that
+//! the broker can log them and show them to operators.
 
 use std::fmt;
 
@@ -31,7 +31,8 @@ pub enum MemberEventKind {
     Left {
         reason: Option<Str>,
     },
-    /// The timeout is `None` for the protocol of KIP-848, where the broker sets it.
+    /// The member's session has expired. The timeout is `None` for the protocol of KIP-848, where the broker sets it and not the
+    /// client.
     SessionTimeout {
         timeout_ms: Option<i32>,
     },
@@ -67,7 +68,7 @@ impl MemberEventKind {
         }
     }
 
-    /// The likely fix. `None` for an ordinary event.
+    /// Advice for the operator on how to fix the cause of the event. `None` for an ordinary event.
     pub fn fix(&self) -> Option<&'static str> {
         match self {
             Self::SessionTimeout { .. } => Some(

@@ -52,7 +52,7 @@ impl StoredGroup {
     }
 }
 
-/// Groups and offsets. They are derived from the records alone.
+/// The groups and committed offsets of one shard. This state is built only by replaying the shard's records.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Hard {
     groups: BTreeMap<Str, StoredGroup>,

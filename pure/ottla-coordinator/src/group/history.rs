@@ -10,7 +10,7 @@ use crate::group::event::{MemberEvent, MemberEventKind};
 use crate::now::Now;
 
 const EVENTS_MAX: usize = 20;
-/// Beyond this number, the group with the oldest last event is forgotten.
+/// The maximum number of groups with a history. Beyond it, the group whose last event is the oldest is forgotten.
 const GROUPS_MAX: usize = 1_000;
 /// Names and reasons come from clients, and are cut to this length.
 const TEXT_BYTES_MAX: usize = 200;
@@ -23,7 +23,8 @@ const RECENT_MS: i64 = 600_000;
 const BURST_MS: i64 = 2_000;
 /// A group counts as stable again after this time without an event.
 const REST_MS: i64 = 180_000;
-/// Clients require a `max.poll.interval.ms` of at least the session timeout, which is six seconds or more.
+/// The minimum time between two leaves of a client that can be caused by `max.poll.interval.ms`. Clients require that setting to be
+/// at least the session timeout, which is six seconds or more.
 const LEAVE_GAP_MIN_MS: i64 = 6_000;
 const REPEATED_LEAVE_FIX: &str = "This client keeps leaving. Unless its process restarts, it has not polled in time: take fewer \
                                   records at once, or raise max.poll.interval.ms.";
@@ -41,7 +42,7 @@ struct GroupHistory {
     events: VecDeque<GroupEvent>,
     last_ms: i64,
     timeouts_ms: VecDeque<i64>,
-    /// The first rebalance of each minute that has had one.
+    /// The time of the first rebalance in each minute in which the group has rebalanced.
     minutes_ms: VecDeque<i64>,
 }
 
@@ -83,10 +84,11 @@ impl RebalanceHistory {
 }
 
 impl GroupHistory {
-    /// Whether this client has left twice before in the last minutes, each time some seconds after the last.
+    /// Whether this client has already left the group twice in the last minutes, with at least `LEAVE_GAP_MIN_MS` between its
+    /// leaves.
     ///
-    /// librdkafka leaves its group without a reason when `max.poll.interval.ms` has passed, and joins again at its next poll. Only the
-    /// repetition tells that from an orderly stop.
+    /// librdkafka leaves its group without giving a reason when `max.poll.interval.ms` has passed, and joins again at its next
+    /// poll. Only the repetition distinguishes that from a normal shutdown of the consumer.
     fn has_left_before(&self, leave: &GroupEvent) -> bool {
         let mut later_ms = leave.time_ms;
         let mut count = 0;
@@ -137,7 +139,7 @@ impl GroupHistory {
     }
 }
 
-/// Keeps the last `kept` times that lie at least `gap_ms` apart.
+/// Adds `now_ms` to the list unless it is within `gap_ms` of the last entry, and keeps only the last `kept` entries.
 fn count(times_ms: &mut VecDeque<i64>, now_ms: i64, gap_ms: i64, kept: usize) {
     if times_ms.back().is_none_or(|last_ms| now_ms - last_ms >= gap_ms) {
         times_ms.push_back(now_ms);

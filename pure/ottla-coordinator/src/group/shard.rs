@@ -260,7 +260,7 @@ impl GroupShard {
         group.heartbeat(step, request)
     }
 
-    /// Before version 3 a request names one member, at its top level.
+    /// Handles LeaveGroup. Before version 3 a request names a single member, in a top-level field.
     fn leave(
         &self,
         groups: &mut LiveGroups,

@@ -1,4 +1,7 @@
 //! The state of a shard (one partition of `__consumer_offsets`) that is not replicated: rebalances in progress and timers.
+//!
+//! A classic group is live while it has members in memory. Before a command changes this state, it saves the old state, so that the
+//! command can be undone if its records cannot be written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use crate::group::streams::StreamsMemory;
 use crate::now::Now;
 use crate::timers::GroupTimers;
 
-/// Starts empty. `GroupShard::start` fills it, and `GroupShard::handle` updates it.
+/// The in-memory state of one shard. It starts empty, `GroupShard::start` fills it, and `GroupShard::handle` updates it.
 #[derive(Debug, Clone, Default)]
 pub struct GroupSoftState {
     pub(crate) groups: LiveGroups,

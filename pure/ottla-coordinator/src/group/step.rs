@@ -1,4 +1,5 @@
-//! `GroupStep`: the context that all group transitions share while one command is handled.
+//! `GroupStep`: the context that all group transitions share while one command is handled. It collects the command's decision: the
+//! records to write and the responses to send.
 
 use ottla_protocol::Str;
 

@@ -10,7 +10,7 @@ use crate::group::soft::SavedGroups;
 use crate::machine::Decision;
 use crate::timers::{Timer, TimerChanges};
 
-/// A shard's decision. Its effects only tell why groups rebalance.
+/// The result of one command of the group coordinator. Its effects are member events, which only report why groups rebalance.
 pub type GroupDecision = Decision<GroupReply, MemberEvent, GroupUndo>;
 
 /// The parts of the state in memory that a command has changed, as they were before it.
@@ -25,9 +25,9 @@ pub struct GroupUndo {
 /// The step that follows an undo. If there is none, the command's client gets an error and retries.
 #[derive(Debug)]
 pub(crate) enum AfterUndo {
-    /// No client repeats the work of a timer, so it fires again after a pause.
+    /// The timer fires again after a pause, because no client would retry its work.
     Timer(Timer),
-    /// The leader's assignment is lost, and the members of this group must not wait for it.
+    /// The group with this id rebalances, because its leader's assignment could not be stored and the members must not wait for it.
     Rebalance(Str),
     /// The heartbeat is handled again with only the changes that its member asked for. Otherwise new topics whose records are too
     /// large for a batch would block the whole group.

@@ -1,4 +1,7 @@
 //! The five operations on the state of one share partition (initialize, read, write, delete, summarize), and how each is decided.
+//!
+//! A job is one round of initializations and deletions that a group coordinator runs for a share group. Its stamp is the position
+//! in `__consumer_offsets` at which it began, so stamps tell which of two jobs is the later one.
 
 use std::cmp::Ordering;
 
@@ -11,7 +14,7 @@ use super::progress::{RECORD_RANGES_MAX, STATE_RANGES_MAX, ShareProgress};
 use super::records::{ShareStateKey, StoredShare};
 use super::tree::RangeTree;
 
-/// Leader epoch of a state that no leader has read. A summary shows 0, as in Kafka.
+/// The leader epoch of a state that no partition leader has read yet. ReadShareGroupStateSummary shows it as 0, as in Kafka.
 const UNREAD: i32 = -1;
 
 /// One partition of a request to the share coordinator.
@@ -23,8 +26,9 @@ pub enum StateOperation {
     Initialize { state_epoch: i32, start_offset: i64, is_once: bool, stamp: Option<JobStamp> },
     /// Returns the whole state, and fences earlier leaders.
     Read { leader_epoch: i32 },
-    /// Merges progress into the state. If `follows_read` is set, the sender has read the state before. If the stored state has
-    /// never been read, it must then belong to a newer group of the same name, whose epochs started again, and the write is fenced.
+    /// Merges a leader's progress into the state. `follows_read` says that the sender has read the state before. If the stored
+    /// state has never been read, it must then belong to a new group of the same name, whose epochs started again, so the write is
+    /// fenced.
     Write { state_epoch: i32, leader_epoch: i32, progress: ShareProgress, follows_read: bool },
     /// Removes the state, unless it was created by the same job of the group coordinator or by a later one, according to the stamp.
     Delete { stamp: Option<JobStamp> },
@@ -34,7 +38,7 @@ pub enum StateOperation {
 
 pub type StateRequest = (ShareStateKey, StateOperation);
 
-/// Only `Read` and `Summarize` return a state; the others return the default.
+/// The result of one operation. Only `Read` and `Summarize` return the stored state; the other operations return a default value.
 pub type StateAnswer = Result<StoredShare, Refusal>;
 
 /// The effect of an operation on a key's state.
@@ -129,7 +133,8 @@ fn check_room(ranges: &RangeTree, start: i64, write: &ShareProgress) -> Result<(
     Ok(())
 }
 
-/// Checks the numbers of an operation, in Kafka's order.
+/// Rejects an operation with a negative partition or epoch, or with an outdated epoch, and a read or write of a state that does not
+/// exist. The checks are in the same order as Kafka's.
 fn check(
     key: &ShareStateKey,
     stored: Option<&StoredShare>,

@@ -1,5 +1,6 @@
-//! The progress of one share group in one partition, and the rule that merges two of them. The result does not depend
-//! on the order of the merges, because a leader's writes may overtake each other.
+//! The progress of one share group in one partition, and the rule that merges a write into it. A record is finished once it is
+//! acknowledged or archived. The result does not depend on the order of the writes, because a leader's writes may overtake each
+//! other.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use ottla_plant::{Plant, planted};
 /// The records of a partition that a share group has finished or tried.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareProgress {
-    /// All records below it are finished. -1 until the first fetch has applied `share.auto.offset.reset`.
+    /// All records below this offset are finished. It is -1 until the first fetch has applied `share.auto.offset.reset`.
     pub start_offset: i64,
     /// Finished records from the start offset on; -1 if unknown (KIP-1226).
     pub complete_count: i32,
@@ -32,11 +33,12 @@ pub struct StateRange {
 
 /// Limit for the ranges of one record of the log. Each takes 20 bytes, and a record must fit in a batch of 1 MiB.
 pub const RECORD_RANGES_MAX: usize = 40_000;
-/// Limit for the ranges of one partition. A delayed record needs at most two: its own, and the range of finished records after it.
+/// The maximum number of ranges of one partition. A delayed record needs at most two: its own, and the range of finished records
+/// after it.
 pub const STATE_RANGES_MAX: usize = 2_400_000;
 
 impl ShareProgress {
-    /// No record from this offset on was delivered.
+    /// The progress of a group that starts at this offset, and has not been delivered any record yet.
     pub fn at(start_offset: i64) -> Self {
         let complete_count = if start_offset == -1 { -1 } else { 0 };
         Self { start_offset, complete_count, given_up: 0, ranges: Vec::new() }

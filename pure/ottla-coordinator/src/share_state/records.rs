@@ -39,7 +39,8 @@ pub struct StoredShare {
     /// Identifies the group coordinator's job that set the start offset. It fences earlier jobs.
     pub stamp: Option<JobStamp>,
     pub progress: ShareProgress,
-    /// Set only in the response to a read, if the share coordinator cannot store more ranges than fit into one record.
+    /// Set only in the result of a read. True if the share coordinator that responded can store only as many ranges as fit into one
+    /// record, as Apache Kafka's does.
     pub is_narrow: bool,
 }
 
@@ -97,7 +98,7 @@ pub(super) fn decode(
     if kind != SNAPSHOT && kind != UPDATE {
         return Err(GroupRecordError::UnknownType(kind));
     }
-    // Both keys have the same fields.
+    // The keys of snapshots and of updates have the same fields, so one type decodes both.
     let key: ShareSnapshotKey = decode_body("ShareSnapshotKey", &mut key, 0)?;
     let key =
         ShareStateKey { group: key.group_id, topic_id: key.topic_id, partition: key.partition };
@@ -180,8 +181,8 @@ pub(super) fn snapshot(
     records
 }
 
-/// The update that leads to `merged`. It has the merged start offset and count, because Kafka before 4.4 replays them
-/// without a comparison.
+/// The update record for a write whose result is `merged`. It has the merged start offset and count, and not those of the write,
+/// because Kafka before 4.4 replays these values without comparing them with the stored ones.
 pub(super) fn update(
     key: &ShareStateKey,
     merged: &StoredShare,

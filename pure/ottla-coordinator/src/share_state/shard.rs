@@ -1,4 +1,6 @@
-//! The share coordinator's state machine for one partition of `__share_group_state`.
+//! The share coordinator's state machine (shard) for one partition of `__share_group_state`. A key is one share group and one topic
+//! partition. The log has a snapshot record with the whole state of each key, followed by update records. To prune the log is to
+//! delete the records that no key needs any more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use crate::machine::{Completion, CoordinatorMachine, DecisionOf, RequestToken};
 use crate::now::Now;
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
-/// The states of the keys of one shard. They depend on the records alone.
+/// The state of each key in one partition of `__share_group_state`. It is built only by replaying the partition's records.
 #[derive(Debug, Clone)]
 pub struct ShareStateShard {
     settings: ShareStateSettings,
@@ -35,7 +37,7 @@ pub struct ShareStateSettings {
     pub prune_interval_ms: i32,
 }
 
-/// One step of a shard.
+/// The input for one step of a shard.
 #[derive(Debug, Clone)]
 pub enum ShareStateCommand {
     /// Operations on keys. The reply has one result for each, in the same order.
@@ -55,7 +57,8 @@ pub enum ShareStateCommand {
 pub struct ShareStateTimers {
     snapshots_at_ms: i64,
     prune_at_ms: i64,
-    /// End of the log at the last round of snapshots. A key whose snapshot lies below it is cold.
+    /// The log end offset at the last periodic round of snapshots. A key whose latest snapshot lies below it is cold, and may get a
+    /// new snapshot so that the log can be pruned.
     cold_below: i64,
 }
 
@@ -63,7 +66,7 @@ pub struct ShareStateTimers {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PruneBefore(pub i64);
 
-/// A state and its place in the log.
+/// The state of one key, with the offsets of its records in the log.
 #[derive(Debug, Clone)]
 struct LoggedShare {
     /// The state, without its ranges.
@@ -150,8 +153,8 @@ impl ShareStateShard {
                     new.progress.ranges = ranges.to_vec();
                     appended.extend(records::snapshot(&key, &next_snapshot(new), now.wall_ms));
                 }
-                // A snapshot in several parts may be truncated at any record, so it must only repeat the old state. The write
-                // follows it as an update.
+                // A snapshot that needs several records may be cut off after any of them, so it must only repeat the old state. The
+                // new write follows the snapshot as an update.
                 Some(logged) => {
                     let old = next_snapshot(logged.whole());
                     appended.extend(records::snapshot(&key, &old, now.wall_ms));
@@ -163,7 +166,7 @@ impl ShareStateShard {
         Ok(answer)
     }
 
-    /// Whether the next change of a key gets a snapshot.
+    /// Whether the next change of a key is written as a snapshot, and not as an update.
     fn is_due(&self, logged: &LoggedShare) -> bool {
         let written = logged.updated_ranges + logged.updates.unsigned_abs() as usize;
         logged.updates >= self.settings.updates_per_snapshot

@@ -21,7 +21,8 @@ pub type StateAnswers = BTreeMap<(Uuid, i32), StateAnswer>;
 pub trait ShareStateRequest: Request {
     fn questions(&self) -> Vec<StateRequest>;
 
-    /// Whether Kafka answers it without results: it has no group, or a topic without partitions.
+    /// Whether the request has no group id, or has a topic without partitions. Kafka responds to such a request without any
+    /// results.
     fn is_void(&self) -> bool;
 
     /// Builds the request from the operations of one group. Operations that belong to other APIs are left out.
@@ -134,7 +135,7 @@ state_request!(
     &StateOperation::Initialize { state_epoch, start_offset, is_once, stamp } => PartitionData {
         state_epoch,
         start_offset,
-        // A stamp implies `is_once`.
+        // The tagged field for the job's stamp also signals `is_once`. If there is no stamp, an empty field signals it.
         unknown_tagged_fields: Vec::from_iter(stamp.as_ref().map(JobStamp::field).or(is_once.then(JobStamp::empty))),
         ..Default::default()
     },
@@ -155,8 +156,8 @@ state_request!(
             ranges: ranges_of!(result.state_batches),
             ..ShareProgress::at(result.start_offset)
         },
-        // The tagged field `GivenUp` was added in the same release as snapshots in several parts, so a coordinator that omits it
-        // lacks those too.
+        // A coordinator that omits the tagged field `GivenUp` cannot split a snapshot into several records either, because both
+        // were added in the same release.
         is_narrow: GivenUp::among(&result.unknown_tagged_fields).is_none(),
         ..StoredShare::default()
     }

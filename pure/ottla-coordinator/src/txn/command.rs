@@ -17,7 +17,7 @@ pub enum TransactionCommand {
         timeout_ms: i32,
         /// The current id and epoch of a producer that reinitializes after an error (KIP-360).
         current: Option<TransactionalProducer>,
-        /// An unused producer id, if the shard has asked for one.
+        /// An unused producer id. It is set when the command is sent again after the reply `NeedsProducerId`.
         fresh_producer_id: Option<i64>,
     },
     AddPartitions {
@@ -40,7 +40,7 @@ pub enum TransactionCommand {
         producer: TransactionalProducer,
         commit: bool,
         client_version: i16,
-        /// An unused producer id, if the shard has asked for one.
+        /// An unused producer id. It is set when the command is sent again after the reply `NeedsProducerId`.
         fresh_producer_id: Option<i64>,
     },
     /// All markers with this producer epoch are written.
@@ -62,7 +62,7 @@ pub enum TransactionCommand {
     Unload,
 }
 
-/// A reply. The API handler makes the response of it.
+/// The reply to a command. The API handler turns it into a response.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TransactionReply {
     /// The producer with the id and the epoch that the client has to use from here on.

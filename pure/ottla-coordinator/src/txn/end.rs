@@ -45,7 +45,7 @@ fn end_and_keep(
             step.update(&ending.id, &Transaction { client_version: ending.client_version, ..next });
             Ok(ending.producer)
         }
-        // The answer was lost, and the client repeats the request.
+        // The response was lost, and the client has retried the request.
         state if state == TransactionState::complete(ending.commit) => Ok(ending.producer),
         _ => Err(ErrorCode::InvalidTxnState),
     }
@@ -87,7 +87,8 @@ fn end_and_bump(
         | TransactionState::CompleteAbort
             if is_current =>
         {
-            // An abort without partitions only raises the epoch. The client had an error before its first records.
+            // An abort of a transaction without partitions only bumps the epoch. Clients send it when they have had an error before
+            // their first record.
             if *commit { Err(ErrorCode::InvalidTxnState) } else { bump(step, ending, known) }
         }
         _ => Err(ErrorCode::ProducerFenced),
@@ -123,7 +124,7 @@ fn bump(
     Ok(Some(producer))
 }
 
-/// Completes a transaction whose markers are written. An older notice is ignored.
+/// Completes a transaction whose markers are written. The call is ignored if it is about the markers of an earlier transaction.
 pub(crate) fn markers_written(
     step: &mut TransactionStep,
     id: &Str,

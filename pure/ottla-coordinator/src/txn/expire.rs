@@ -29,7 +29,8 @@ pub(crate) fn timeout(step: &mut TransactionStep) {
     }
 }
 
-/// An overdue transaction stays watched, so that the next check repeats an abort that could not be written.
+/// Finds the open transactions that have timed out. They stay in `watched`, so that the next check retries an abort that could not
+/// be written.
 fn find_overdue(step: &mut TransactionStep) {
     let transactions = step.transactions;
     let watched = std::mem::take(&mut step.soft.watched);
@@ -60,8 +61,8 @@ fn abort_overdue(step: &mut TransactionStep, id: &Str) {
     }
 }
 
-/// Only the wall clock knows how long a transaction was open before this node saw it. The wall clock may jump, so the
-/// rest is measured with the monotonic clock.
+/// Computes when an open transaction times out. The time for which it was open before this node saw it can only be taken from the
+/// wall clock. That clock may jump, so the remaining time is measured with the monotonic clock.
 fn watch(now: Now, open: &Transaction) -> WatchedTransaction {
     let timeout_ms = i64::from(open.timeout_ms);
     let elapsed_ms = now.wall_ms.saturating_sub(open.start_ms).clamp(0, timeout_ms + 1);
@@ -71,8 +72,8 @@ fn watch(now: Now, open: &Transaction) -> WatchedTransaction {
 fn remove_unused(step: &mut TransactionStep) {
     step.decision.separable = true;
     let (now_ms, expiration_ms) = (step.now.wall_ms, step.settings.id_expiration_ms);
-    // Forget the replaced epochs of ids that the last check has deleted. If its tombstones could not be written, the ids still
-    // exist.
+    // Drop the entries of `replaced_epochs` for transactional ids that the last check has deleted. This is done only now, because
+    // the ids still exist if their tombstones could not be written.
     let transactions = step.transactions;
     step.soft.replaced_epochs.retain(|id, _| transactions.contains_key(id));
     for (id, transaction) in transactions {

@@ -13,7 +13,7 @@ use crate::txn::transaction::{
     EPOCH_MAX, NO_PRODUCER_ID, Transaction, TransactionState, is_exhausted,
 };
 
-/// A request for a producer.
+/// An InitProducerId request with a transactional id.
 pub(crate) struct NewProducer {
     pub(crate) token: RequestToken,
     pub(crate) id: Str,
@@ -57,7 +57,7 @@ fn try_init(
         return Err(ErrorCode::ProducerFenced);
     }
     if known.state == TransactionState::Ongoing {
-        // The client retries, and gets the epoch after that of the markers.
+        // Abort the open transaction first. The client retries, and then gets the epoch after that of the abort markers.
         step.fence(id, known, current.is_none());
         return Err(ErrorCode::ConcurrentTransactions);
     }
@@ -87,8 +87,8 @@ fn try_init(
 }
 
 /// Whether a producer may reinitialize and get a new epoch (KIP-360): it is the current producer, or it missed the response that
-/// bumped its epoch. Several producers may have the exhausted epoch of the previous producer id, but only the one in
-/// `replaced_epoch` may continue.
+/// bumped its epoch. A producer that still has the previous producer id, whose epochs ran out, may continue only if its epoch is
+/// `replaced_epoch`, because it may have been fenced.
 fn may_continue(
     known: &Transaction,
     replaced_epoch: Option<i16>,

@@ -79,11 +79,12 @@ impl CoordinatorMachine for TransactionShard {
         Ok(())
     }
 
-    /// Nothing in this log belongs to a transaction.
+    /// Does nothing, because the records of `__transaction_state` are never written in a transaction.
     fn end_transaction(&mut self, _producer_id: i64, _commit: bool) {}
 
-    /// The missing records may have given out later epochs. If a new producer got one of them, partitions would take its
-    /// records for retries and drop them. So all epochs count as used, and the next producer gets a new producer id.
+    /// Handles lost records in the log, which may have given out later producer epochs. If a new producer got one of those epochs
+    /// again, partitions would take its records for retries and drop them. So all epochs count as used, and the next producer gets
+    /// a new producer id.
     fn skip_missing(&mut self) {
         for (id, transaction) in &mut self.transactions {
             if transaction.state.is_prepared() {
@@ -190,7 +191,8 @@ impl CoordinatorMachine for TransactionShard {
         step.decision
     }
 
-    /// A transaction whose completion was not written has its markers already, so only the completion is repeated.
+    /// If the record that completes a transaction could not be written, its markers are already written, so only that record is
+    /// retried.
     fn revert(
         &self,
         soft: &mut TransactionSoftState,

@@ -15,7 +15,7 @@ pub(crate) struct WatchedTransaction {
     pub(crate) due_ms: i64,
 }
 
-/// Starts empty. The shard updates it with each command.
+/// The in-memory state of one shard. It starts empty, and the shard updates it with each command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TransactionSoftState {
     /// Time of the next check for timed-out transactions, in monotonic milliseconds. `None` if none is open.
@@ -29,8 +29,9 @@ pub struct TransactionSoftState {
     pub(crate) expiry_check: Option<i64>,
     /// Time of the last such check, or of the start.
     pub(crate) expiry_checked: Now,
-    /// The epoch before the current one, if its producer may continue with InitProducerId: it has asked for the new
-    /// epoch itself, or its transaction has timed out. Kafka's records have no field for it.
+    /// For each transactional id, the producer epoch before the current one, if that producer may still continue with
+    /// InitProducerId. It may if it has asked for the new epoch itself, or if its transaction has timed out. Kafka's records have
+    /// no field for this, so it is kept in memory.
     pub(crate) replaced_epochs: BTreeMap<Str, i16>,
 }
 

@@ -75,9 +75,11 @@ pub type TransactionPartitions = BTreeMap<Str, Vec<i32>>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
     pub producer_id: i64,
-    /// The producer id before `producer_id`, or -1. A client that missed a response may still use it.
+    /// The producer id that this transactional id had before `producer_id`, or -1. A client that missed a response may still use
+    /// it.
     pub previous_producer_id: i64,
-    /// While the transaction ends: the id that follows, because the epochs of `producer_id` are used up. Otherwise -1.
+    /// The new producer id that takes over once the current transaction is complete, because the epochs of `producer_id` are used
+    /// up. -1 in all other cases.
     pub next_producer_id: i64,
     pub producer_epoch: i16,
     pub timeout_ms: i32,
@@ -115,7 +117,7 @@ impl Transaction {
         self.partitions.get(topic).is_some_and(|known| known.binary_search(&partition).is_ok())
     }
 
-    /// Whether a client has the last epoch that clients may get.
+    /// Whether the producer has the highest epoch that clients may get, so that the next bump needs a new producer id.
     pub(crate) fn is_epoch_exhausted(&self) -> bool {
         is_exhausted(self.producer_epoch)
     }

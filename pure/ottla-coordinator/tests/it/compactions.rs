@@ -203,7 +203,8 @@ impl Schedule {
         ends.find(|marker| marker.producer_id == producer_id).map(|marker| marker.commit)
     }
 
-    /// Compacts the log up to a random record, as Kafka does. The coordinator has read some of the records before that.
+    /// Loads a shard from a log that is compacted up to a random record, as Kafka does it. The shard may have replayed some records
+    /// before the compaction ran.
     pub(crate) fn load_compacted(&mut self) -> GroupShard {
         let log = &self.world.log;
         let outcomes: Vec<Option<bool>> = (0..log.len()).map(|at| self.is_committed(at)).collect();
@@ -211,7 +212,7 @@ impl Schedule {
         let stable = outcomes.iter().position(Option::is_none).unwrap_or(log.len());
         let until = self.random.below(stable + 1);
         let has_read = [0, self.random.below(until + 1)][self.random.below(2)];
-        // Compaction keeps a tombstone until every load that began before it has ended.
+        // Compaction keeps a tombstone until every coordinator that began to replay the log before it has finished.
         let forgotten = if has_read == 0 { self.random.below(until + 1) } else { 0 };
         let mut newest = BTreeMap::new();
         for at in (0..until).filter(|at| outcomes[*at] == Some(true)) {

@@ -147,8 +147,7 @@ fn a_static_member_that_leaves_while_it_revokes_keeps_its_place() {
     }
 }
 
-/// An answer with a new epoch got lost. The member goes on with the previous one if it has nothing more than its
-/// partitions.
+/// A response with a new epoch was lost. The member may go on with its previous epoch if it reports only partitions that it owns.
 #[test]
 fn the_previous_epoch_is_accepted_after_a_lost_answer() {
     let mut world = world();

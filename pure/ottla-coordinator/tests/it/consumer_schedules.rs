@@ -1,7 +1,6 @@
-//! Goal: in a consumer group of KIP-848 no partition ever has two owners, and all partitions have one as soon as the
-//! group is left alone.
-//! Method: random schedules of consumers that join, leave, die, come back and change their topics, while answers get
-//! lost, topics grow and the shard restarts.
+//! Goal: in a consumer group of KIP-848 no partition ever has two owners, and all partitions have one as soon as the group is left
+//! alone. Method: random schedules of consumers that join, leave, die, come back and change their topics, while responses get lost,
+//! topics grow and the shard restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +36,7 @@ struct Consumer {
     pattern: Option<&'static str>,
     epoch: i32,
     owned: TopicPartitions,
-    /// Assignment of the last answer.
+    /// Assignment of the last response.
     wanted: TopicPartitions,
     /// The assignment or the partitions have changed since the last request.
     must_report: bool,
@@ -72,7 +71,7 @@ impl Consumer {
         }
     }
 
-    /// Gives up and takes partitions, as the last answer says.
+    /// Gives up and takes partitions, as the last response says.
     fn apply(&mut self) {
         if self.owned != self.wanted {
             self.owned = self.wanted.clone();

@@ -66,7 +66,7 @@ pub(crate) fn check(shard: &GroupShard, before: &GroupSoftState, now: Now, comma
     }
 }
 
-/// The session that a request extends even if it fails.
+/// The session timer that a request restarts even if its records cannot be written.
 fn session_of(command: &ShardCommand) -> Option<Timer> {
     let (group, member) = match command {
         ShardCommand::Share { group, command: ShareGroupCommand::Heartbeat(beat), .. } => {
@@ -129,8 +129,8 @@ fn a_timer_whose_write_failed_fires_again() {
     assert_eq!(world.state(), Some(GroupState::Empty));
 }
 
-/// Goal: members go on with their partitions while the topics of their expression do not fit into a batch. New members
-/// can join, and the group gets the topics once they fit.
+/// Goal: members keep their partitions while the topics that match their regular expression are too many to fit into a batch. New
+/// members can join, and the group gets the topics once they fit.
 #[test]
 fn topics_that_outgrow_a_batch_do_not_stop_a_group() {
     let mut world = consumer_groups::world();

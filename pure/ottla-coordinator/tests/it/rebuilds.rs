@@ -78,7 +78,8 @@ fn is_settled(world: &World) -> bool {
         && members(world).1.iter().all(|(.., epoch)| *epoch > 0)
 }
 
-/// Only the classic members stay, so that groups change back to their protocol.
+/// Compares the original shard with the one that was loaded from its log. Only the classic members stay in their groups, so that
+/// the groups change back to the classic protocol.
 fn compare(mut live: World, mut loaded: World) {
     let (classic, others) = members(&live);
     for (group_id, member_id, _, epoch) in others {

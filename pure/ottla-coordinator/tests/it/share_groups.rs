@@ -136,7 +136,7 @@ fn members_hurry_until_their_partitions_have_state() {
     assert_eq!(world.log.len(), written);
 }
 
-/// KAFKA-19204
+/// Regression test for KAFKA-19204.
 #[test]
 fn an_unfinished_initialization_is_repeated_and_only_the_last_one_counts() {
     let mut world = world();
@@ -156,7 +156,7 @@ fn an_unfinished_initialization_is_repeated_and_only_the_last_one_counts() {
     assert_eq!(told(&beat(&mut world, "a", 10).unwrap().0), (11, 5_000, Some(vec![0, 1])));
 }
 
-/// KAFKA-20742
+/// Regression test for KAFKA-20742.
 #[test]
 fn an_added_partition_starts_at_its_first_record() {
     let mut world = stable();
@@ -164,7 +164,7 @@ fn an_added_partition_starts_at_its_first_record() {
     assert_eq!(beat(&mut world, "a", 3).unwrap().1.unwrap().1.initialize, starts(&[(2, 0)]));
 }
 
-/// KAFKA-20910
+/// Regression test for KAFKA-20910.
 #[test]
 fn each_change_of_offsets_has_its_own_state_epoch() {
     let mut world = stable();
@@ -258,7 +258,7 @@ fn wrong_members_and_other_kinds_of_group_are_refused() {
     assert_eq!(beat(&mut world, "a", 0).err(), Some(ErrorCode::GroupIdNotFound));
 }
 
-/// The state of each partition repeats the id, so a long one would make a small request write much.
+/// The stored state of each partition repeats the group id, so with a long id a small request would cause very large writes.
 #[test]
 fn a_new_group_with_a_long_id_is_refused() {
     for (bytes, refusal) in [(512, None), (513, Some(ErrorCode::InvalidRequest))] {

@@ -48,7 +48,7 @@ impl StateWorld {
         Self { shard, timers, now, image: topics.image, log: Vec::new(), log_start: 0 }
     }
 
-    /// After every command, a load of the pruned log gives the same states.
+    /// Runs a command, and checks that a shard that replays the pruned log has the same states.
     fn run(&mut self, command: ShareStateCommand) -> Vec<StateAnswer> {
         let mut decision = self.shard.handle(&mut self.timers, self.now, command);
         for record in decision.records {
@@ -188,7 +188,7 @@ fn writes_merge_as_the_model_does_in_any_order_and_grouping() {
     }
 }
 
-/// KAFKA-19456
+/// Regression test for KAFKA-19456.
 #[test]
 fn only_initialize_and_read_raise_the_epochs() {
     let (mut world, key) = (StateWorld::new(), key(1, 0));
@@ -319,7 +319,7 @@ fn keys_without_state_or_partition_get_kafkas_answers() {
     assert_eq!(world.log, []);
 }
 
-/// KAFKA-19695
+/// Regression test for KAFKA-19695.
 #[test]
 fn neither_an_idle_key_nor_a_deleted_topic_stops_pruning() {
     let mut world = StateWorld::new();
@@ -351,7 +351,8 @@ fn a_snapshot_in_parts_loses_nothing_wherever_the_log_ends() {
     world.ask(&key, with(vec![])).unwrap();
     assert_eq!(world.log.len(), before + 3, "two parts, and the write");
     assert!(world.log.iter().all(|record| record.value.as_ref().unwrap().len() < 900_000));
-    // A new coordinator finds only the first part. It must keep the state, and the log before that part.
+    // A new coordinator finds only the first part of a snapshot that needs several records. It must keep the old state, and must
+    // not prune the log before that part.
     for (end, needed_from) in [(before + 1, 0), (before + 2, before)] {
         let mut loaded = StateWorld::new();
         for (offset, record) in (0..).zip(&world.log[..end]) {
@@ -369,7 +370,7 @@ fn a_snapshot_in_parts_loses_nothing_wherever_the_log_ends() {
     assert_eq!(world.progress(&key).ranges, [range(0, i64::MAX)]);
 }
 
-/// KAFKA-20183
+/// Regression test for KAFKA-20183.
 #[test]
 fn a_group_id_may_have_colons() {
     let key = ShareStateKey { group: "a:b".into(), ..key(2, 7) };

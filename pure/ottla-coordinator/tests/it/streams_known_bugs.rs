@@ -7,7 +7,7 @@ use ottla_protocol::{ErrorCode, Str};
 use crate::streams_world::{ACTIVE, STANDBY, StreamsThread, StreamsWorld, statuses, threads};
 use crate::world::{GROUP, error};
 
-/// KAFKA-20254
+/// Regression test for KAFKA-20254.
 #[test]
 fn offsets_may_come_before_their_group_in_a_compacted_log() {
     let mut streams = StreamsWorld::with_tasks(2);
@@ -20,7 +20,7 @@ fn offsets_may_come_before_their_group_in_a_compacted_log() {
     assert!(streams.world.shard.hard().offsets().committed().get(GROUP, "in", 0).is_some());
 }
 
-/// KAFKA-19862
+/// Regression test for KAFKA-19862.
 #[test]
 fn a_load_may_miss_a_revocation() {
     let mut streams = StreamsWorld::with_tasks(4);
@@ -36,7 +36,7 @@ fn a_load_may_miss_a_revocation() {
     assert_eq!(all[0].running.len() + all[1].running.len(), 4);
 }
 
-/// KAFKA-19661
+/// Regression test for KAFKA-19661.
 #[test]
 fn a_load_does_not_change_the_description() {
     let mut streams = StreamsWorld::with_tasks(2);
@@ -46,7 +46,7 @@ fn a_load_does_not_change_the_description() {
     assert_eq!(streams.describe(), before);
 }
 
-/// KAFKA-19945, KAFKA-19978, KAFKA-19730
+/// Regression test for KAFKA-19945, KAFKA-19978, KAFKA-19730.
 #[test]
 fn a_status_lasts_until_the_topics_exist_and_is_then_cleared() {
     let (mut streams, [mut thread]) = (StreamsWorld::bare(), threads(["a"]));
@@ -68,7 +68,7 @@ fn a_status_lasts_until_the_topics_exist_and_is_then_cleared() {
     assert_eq!(described(&mut streams), (Str::from("Stable"), 3));
 }
 
-/// KAFKA-19162
+/// Regression test for KAFKA-19162.
 #[test]
 fn the_order_of_settings_makes_no_other_topology() {
     let (mut streams, [mut a, mut b, mut c]) =
@@ -83,7 +83,7 @@ fn the_order_of_settings_makes_no_other_topology() {
     assert_eq!(join(&mut c, ["y", "z"]), ErrorCode::InvalidRequest);
 }
 
-/// KAFKA-19779
+/// Regression test for KAFKA-19779.
 #[test]
 fn an_older_epoch_may_commit_for_tasks_that_the_member_had_then() {
     let (mut streams, mut all) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
@@ -100,7 +100,7 @@ fn an_older_epoch_may_commit_for_tasks_that_the_member_had_then() {
     assert_eq!(streams.commit(&all[1].id, old, 1, Some(8)), ErrorCode::UnknownMemberId);
 }
 
-/// KAFKA-19190
+/// Regression test for KAFKA-19190.
 #[test]
 fn a_member_that_leaves_can_shut_the_application_down() {
     let (mut streams, mut all) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
@@ -112,7 +112,7 @@ fn a_member_that_leaves_can_shut_the_application_down() {
     assert_eq!(statuses(&streams.beat(&mut StreamsThread::new("c", "c"))), [0; 0]);
 }
 
-/// KAFKA-19372
+/// Regression test for KAFKA-19372.
 #[test]
 fn offsets_expire_a_retention_after_the_last_member_has_left() {
     let (mut streams, mut all) = (StreamsWorld::with_tasks(1), threads(["a"]));
@@ -129,7 +129,7 @@ fn offsets_expire_a_retention_after_the_last_member_has_left() {
     streams.load_compacted(0);
 }
 
-/// KAFKA-19829
+/// Regression test for KAFKA-19829.
 #[test]
 fn the_first_assignment_waits_for_more_members() {
     let mut streams = StreamsWorld::with_tasks(10);
@@ -146,7 +146,7 @@ fn the_first_assignment_waits_for_more_members() {
     }
 }
 
-/// KAFKA-19765
+/// Regression test for KAFKA-19765.
 #[test]
 fn a_changed_number_of_standbys_starts_one_epoch() {
     let (mut streams, mut all) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
@@ -160,7 +160,7 @@ fn a_changed_number_of_standbys_starts_one_epoch() {
     assert_eq!(all.map(|thread| thread.partitions(STANDBY)), [[1], [0]]);
 }
 
-/// KAFKA-20719
+/// Regression test for KAFKA-20719.
 #[test]
 fn tasks_go_where_their_state_is_after_a_restart_of_all() {
     let (mut streams, mut all) = (StreamsWorld::with_tasks(4), threads(["a", "b"]));
@@ -180,7 +180,7 @@ fn tasks_go_where_their_state_is_after_a_restart_of_all() {
     assert_eq!(all.map(|thread| thread.partitions(ACTIVE)), [[1, 2], [0, 3]]);
 }
 
-/// KAFKA-20885, KAFKA-20782
+/// Regression test for KAFKA-20885, KAFKA-20782.
 #[test]
 fn each_thread_has_an_endpoint_with_the_partitions_that_exist() {
     let mut streams = StreamsWorld::with_tasks(6);
@@ -210,7 +210,7 @@ fn each_thread_has_an_endpoint_with_the_partitions_that_exist() {
     assert_eq!(ask(&mut streams), Some(2));
 }
 
-/// KAFKA-20747
+/// Regression test for KAFKA-20747.
 #[test]
 fn an_instance_id_is_free_when_its_member_has_taken_another() {
     let mut streams = StreamsWorld::with_tasks(2);

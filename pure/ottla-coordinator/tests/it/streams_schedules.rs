@@ -1,6 +1,6 @@
-//! Goal: no active task ever has two owners, no process has a task twice, and every group comes to a balanced assignment.
-//! Method: random schedules of threads that join, leave, die, lose answers and give up tasks late, while topics and
-//! settings change and the shard is loaded from a compacted log.
+//! Goal: no active task ever has two owners, no process has a task twice, and every group comes to a balanced assignment. Method:
+//! random schedules of threads that join, leave, die, lose responses and give up tasks late, while topics and settings change and
+//! the shard is loaded from a compacted log.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -48,13 +48,13 @@ pub(crate) struct StreamsThread {
     pub(crate) instance: Option<Str>,
     pub(crate) epoch: i32,
     pub(crate) running: Holdings,
-    /// The tasks in the last answer that had any.
+    /// The tasks in the last response that had any.
     pub(crate) told: Holdings,
 }
 
 impl StreamsWorld {
-    /// A group whose topology reads the topic `in`, and has the changelog `log`. Neither topic exists yet, and no assignment is
-    /// delayed.
+    /// A group whose topology reads the topic `in`, and has the changelog topic `log`. Neither topic exists yet, and assignments
+    /// are computed without delay.
     pub(crate) fn bare() -> Self {
         let options = StreamsOptions {
             session_timeout_ms: 45_000,
@@ -135,7 +135,7 @@ impl StreamsWorld {
         }
     }
 
-    /// Sends the thread's next heartbeat, with a change. The thread follows the answer at once.
+    /// Sends the thread's next heartbeat, with a change. The thread follows the response at once.
     pub(crate) fn beat_with(
         &mut self,
         thread: &mut StreamsThread,

@@ -1,7 +1,6 @@
-//! Goal: a transaction has one outcome, the one that its producer was told. No transaction stays open, and epochs never
-//! fall.
-//! Method: random schedules of producers of both protocols with one id. Answers get lost, old producers go on, markers
-//! arrive late and twice, transactions time out, and the coordinator restarts.
+//! Goal: a transaction has one outcome, the one that its producer was told. No transaction stays open, and epochs never fall.
+//! Method: random schedules of producers of both protocols with one id. Responses get lost, old producers go on, markers arrive
+//! late and twice, transactions time out, and the coordinator restarts.
 
 use std::collections::BTreeMap;
 
@@ -122,12 +121,12 @@ impl TransactionSchedule {
         }
     }
 
-    /// Writes a marker. Sometimes its answer is lost, or an older one arrives again.
+    /// Writes a marker. Sometimes its response is lost, or an older one arrives again.
     fn deliver(&mut self) {
         if !self.sent.is_empty() && self.random.below(4) == 0 {
             let again = self.sent.swap_remove(self.random.below(self.sent.len()));
-            // A marker of the older protocol cannot be told from one of the next transaction by its epoch. It is never delivered
-            // late, because the broker that sends it waits for all responses.
+            // In the older protocol, a late marker has the same epoch as the next transaction. It is never delivered late, because
+            // the broker that sends it waits for all responses.
             if again.client_version == BUMPS {
                 self.partition.end(&again);
             }
@@ -160,7 +159,7 @@ impl TransactionSchedule {
                 let commit = asked.unwrap_or(self.random.below(3) > 0);
                 self.writers[at].open = Some((number, Some(commit)));
                 match self.world.end(producer, commit, version) {
-                    // The answer is lost, and the producer asks again.
+                    // The response is lost, and the producer asks again.
                     Ok(_) if self.random.below(3) == 0 => {}
                     Ok(next) => {
                         self.told.insert(number, commit);

@@ -44,7 +44,8 @@ impl TransactionWorld {
         world
     }
 
-    /// The log cleaner may have removed older records among the first `cleaned` ones, and old tombstones.
+    /// Checks that the shard loads the same state from a compacted log. Among the first `cleaned` records, the log cleaner may have
+    /// removed superseded records and old tombstones.
     fn check_compaction(&self, cleaned: usize) {
         for keeps_tombstones in [false, true] {
             let mut shard = TransactionShard::create(TransactionSettings::default());
@@ -96,7 +97,7 @@ impl TransactionWorld {
         self.apply(decision)
     }
 
-    /// Every request of every test also shows that a failure of its write would leave no trace.
+    /// Checks that a failed write of the command's records would change nothing. This runs for every request of every test.
     fn check_failed_write(&self, command: &TransactionCommand) {
         let mut soft = self.soft.clone();
         let decision = self.shard.handle(&mut soft, self.now, command.clone());
@@ -226,7 +227,7 @@ fn with_last_epoch() -> (TransactionWorld, TransactionalProducer) {
     (world, producer)
 }
 
-/// Goal: a producer of the older protocol keeps its epoch, and a repeated end gets the same answer.
+/// Goal: a producer of the older protocol keeps its epoch, and a retried EndTxn gets the same response.
 #[test]
 fn a_transaction_of_the_older_protocol_ends_once() {
     let mut world = TransactionWorld::new();
@@ -252,7 +253,7 @@ fn a_transaction_of_the_older_protocol_ends_once() {
     assert_eq!(world.end(next(producer), true, KEEPS), Err(ErrorCode::ProducerFenced));
 }
 
-/// Goal: Kafka's table for the newer protocol. A retry has the epoch before the current one.
+/// Goal: EndTxn in the protocol of KIP-890 has the same results as in Kafka. A retry has the epoch before the current one.
 #[test]
 fn an_end_of_the_newer_protocol_raises_the_epoch() {
     let mut world = TransactionWorld::new();
@@ -299,8 +300,8 @@ fn a_new_producer_fences_the_old_one() {
     }
 }
 
-/// Goal: after an error a producer continues with the next epoch, also if the first answer was lost (KIP-360). One that
-/// was replaced cannot.
+/// Goal: after an error a producer continues with the next epoch, also if the first response was lost (KIP-360). One that was
+/// replaced cannot.
 #[test]
 fn a_producer_continues_after_an_error() {
     let mut world = TransactionWorld::new();
@@ -331,8 +332,8 @@ fn epochs_run_out_into_a_new_producer_id() {
     assert_eq!(world.add(producer, BUMPS), ErrorCode::None);
 }
 
-/// Goal: a producer with the last epoch of an id continues with a new id, also if the first answer was lost. It cannot if
-/// another producer has replaced it.
+/// Goal: a producer with the last epoch of an id continues with a new id, also if the first response was lost. It cannot if another
+/// producer has replaced it.
 #[test]
 fn a_replaced_producer_with_the_last_epoch_is_fenced() {
     let (mut world, last) = with_last_epoch();
@@ -528,8 +529,8 @@ fn no_epoch_is_given_twice_after_missing_records() {
     }
 }
 
-/// Goal: a commit from before missing records does not commit the next transaction, which has the same epoch in the older
-/// protocol.
+/// Goal: if records were lost after a PrepareCommit, its markers are not written again. They could commit the next transaction,
+/// which has the same epoch in the older protocol.
 #[test]
 fn no_commit_is_repeated_in_the_same_epoch_after_missing_records() {
     for (version, is_repeated) in [(KEEPS, false), (BUMPS, true)] {

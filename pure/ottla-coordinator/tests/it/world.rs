@@ -125,7 +125,7 @@ impl World {
         self.fire_due();
     }
 
-    /// Every command of every test also shows that a failure of its write would leave no trace.
+    /// Runs a command. It first checks that a failed write of the command's records would change nothing.
     fn run(&mut self, command: ShardCommand) {
         failed_writes::check(&self.shard, &self.soft, self.now, &command);
         let mut decision = self.shard.handle(&mut self.soft, self.now, command);

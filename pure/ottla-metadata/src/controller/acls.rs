@@ -26,7 +26,7 @@ use crate::image::{Acl, AclSelector, HostPattern, METADATA_VERSION, MetadataImag
 const NETWORKS_SINCE: i16 = 32;
 /// Limit for the names, principals and hosts in one request, in bytes, so that its records fit into one batch.
 const TEXT_BYTES_MAX: usize = 4 << 20;
-/// Limit for the ACLs in one answer to DeleteAcls. Several filters can match the same ACL.
+/// The maximum number of ACLs in one DeleteAcls response. Several filters can match the same ACL.
 const MATCHES_MAX: usize = 10 * RECORDS_MAX;
 
 /// An ACL that exists already counts as created.

@@ -56,8 +56,8 @@ pub(super) fn find(
 /// Whether `log` has all records of `shorter`, and more.
 fn continues(log: LogExtent, shorter: LogExtent, is_complete: bool) -> bool {
     let Some(latest) = LatestLog::new(log, std::iter::empty()) else { return false };
-    // A replica that was out of sync qualifies only if no unclean election has passed it over, and its log starts no later than the
-    // shorter one.
+    // A replica that was out of sync qualifies only if no unclean election can have chosen another replica since it last led or
+    // followed, and if its log starts no later than the shorter log.
     let is_valid = log.history.is_some_and(|its| its.standing == LogStanding::Valid)
         && log.log_start <= shorter.log_start;
     (is_complete || is_valid)

@@ -82,7 +82,7 @@ fn assign_one(
         change = change.election_by_rules().without(sender);
         leaders = leaders.without(sender);
     } else if was_lost && !has_caught_up && !planted(Plant::NewDirectoryTrusted) {
-        // The records were in the lost directory, so the replica in the new directory must not be assumed to have them.
+        // The replica's records were in the lost directory, so the replica in the new directory must not be assumed to have them.
         change = change.replaced(broker.id);
         leaders = leaders.without(sender);
     }

@@ -51,7 +51,7 @@ pub(super) fn validate_manual(
     }
 }
 
-/// The record of a new partition with a manual assignment.
+/// Builds the record of a new partition whose replicas the client has assigned.
 pub(super) fn manual_partition(
     image: &MetadataImage,
     partition_id: i32,

@@ -54,7 +54,7 @@ fn own_levels(soft: &ControllerSoftState) -> Vec<FeatureLevelRecord> {
     levels.map(|(name, level)| record(name, level)).collect()
 }
 
-/// A feature level that the directory was formatted with, limited to what this node supports.
+/// Limits a feature level that the directory was formatted with to the levels that this node supports.
 fn served_level(formatted: MetadataRecord) -> Option<FeatureLevelRecord> {
     let MetadataRecord::FeatureLevel(formatted) = formatted else { return None };
     let own = SUPPORTED.iter().find(|own| *formatted.name == *own.name)?;

@@ -8,8 +8,9 @@ use super::fencing;
 use crate::image::{ALL_LOG_DIRS, CORDONED_LOG_DIRS, MetadataImage, ResourceType};
 use crate::record::MetadataRecord;
 
-/// Adds the registration changes that follow from the settings in `records`. It handles only "all" and
-/// "none". The broker reports single directories itself, because only it knows their paths.
+/// Adds a change of the broker's registration for each change of `cordoned.log.dirs` in `records`. The value `*` cordons all
+/// directories, and any other value cordons none here. The broker then reports single cordoned directories itself, because only it
+/// knows their paths.
 pub(super) fn follow(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
     if !image.features.has_cordoned_directories() {
         return;

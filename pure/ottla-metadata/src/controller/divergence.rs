@@ -3,18 +3,22 @@
 //! A higher leader epoch alone does not prove this. A leader can commit records of earlier epochs without writing a record in its
 //! own epoch. At the same offsets, a former leader may have records of a higher epoch that no follower copied (figure 8 of the Raft
 //! paper).
+//!
+//! The controller sees only what each broker reports about its log: its offsets, its last leader epochs, its high watermark, and
+//! its `LogStanding`, which says whether an unclean election may have discarded its records.
 
 use crate::log_report::{LogExtent, LogHistory, LogStanding};
 
 /// Result of comparing the latest log with another log whose last record is older, from the least to the most serious.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Divergence {
-    /// The latest log has all records of the other log, or a commit proves that the remaining ones were replaced.
+    /// The latest log is safe to elect as far as the other log is concerned: it has all of that log's records, or the remaining
+    /// ones are known to have been replaced.
     Settled,
     /// The logs may differ, and no replica knows which of them was committed.
     Open,
-    /// The other log has the better evidence: it won an unclean election, led in a later epoch, or has a commit that the latest log
-    /// lacks.
+    /// The other log is more likely to be the valid one: its replica won an unclean election, was leader in a later epoch, or has
+    /// committed records that the latest log lacks.
     Stronger,
 }
 
@@ -70,7 +74,8 @@ impl LatestLog {
             }
             _ => {}
         }
-        // Every later leader had the commits of the latest log, so the other log's differing records cannot have been committed.
+        // The other log's differing records lie below the latest log's high watermark, or are older than its last committed record.
+        // Every later leader had those committed records, so the differing ones cannot have been committed.
         if other.log_end <= own.high_watermark || other.last_epoch < own.committed_epoch {
             return Divergence::Settled;
         }

@@ -22,7 +22,7 @@ struct Elections<'a> {
     soft: &'a ControllerSoftState,
     election: ElectionKind,
     records: Vec<MetadataRecord>,
-    /// An election waits for a live broker to report its log end offset.
+    /// True if an election has to wait, because a live broker has not reported its log end offset yet.
     is_report_awaited: bool,
 }
 
@@ -66,7 +66,7 @@ pub(super) fn elect(
 }
 
 impl Elections<'_> {
-    /// Elects leaders for all partitions. The answer leaves out those that needed none.
+    /// Runs the election for all partitions of the cluster. The result leaves out the partitions that needed no election.
     fn everywhere(&mut self) -> Vec<ReplicaElectionResult> {
         let image = self.image;
         let mut results = Vec::with_capacity(image.topics.len());

@@ -2,7 +2,7 @@
 
 use ottla_protocol::Uuid;
 
-/// xoshiro256++.
+/// The pseudo-random number generator xoshiro256++.
 #[derive(Debug, Clone)]
 pub(super) struct Entropy {
     state: [u64; 4],

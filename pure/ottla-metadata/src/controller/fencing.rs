@@ -51,8 +51,7 @@ pub(super) fn fence(
 }
 
 /// Fences a broker that shuts down. The record marks the controlled shutdown even if the broker led no partition. If the broker
-/// later registers with a disk that knows nothing of this shutdown, the controller can tell that the disk was restored from a
-/// backup.
+/// later registers and reports a crash, the controller can then tell that its disk was restored from a backup.
 pub(super) fn fence_for_stop(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,
@@ -114,8 +113,8 @@ fn leave(
         updates::change_partitions_within(image, soft, transition, in_sync, records, records_max);
 }
 
-/// Replicas in lost directories leave their ISRs. The registration keeps the directories until that is
-/// complete. Until then the broker's next heartbeat continues the work.
+/// Removes the replicas in a broker's failed log directories from their ISRs. The broker's registration keeps listing the
+/// directories until all those replicas are removed, so that its next heartbeat continues the work if the batch was too small.
 pub(super) fn lose_directories(
     image: &MetadataImage,
     soft: &ControllerSoftState,

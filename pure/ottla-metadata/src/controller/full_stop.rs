@@ -24,8 +24,8 @@ pub(super) struct IsrRetention<'a> {
 }
 
 impl<'a> IsrRetention<'a> {
-    /// `None` unless the broker is one of three or more voters. A smaller quorum loses its majority whenever a voter restarts, and
-    /// such a restart must not block producers.
+    /// Returns `None` unless the broker is one of three or more voters. A smaller quorum loses its majority whenever a voter
+    /// restarts, and such a restart must not block producers.
     pub(super) fn of(
         image: &'a MetadataImage,
         soft: &'a ControllerSoftState,

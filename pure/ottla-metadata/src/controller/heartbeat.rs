@@ -1,5 +1,5 @@
-//! BrokerHeartbeat: a broker reports that it is alive, whether it wants to be fenced or to stop, its lost directories, and the log
-//! end offsets of its partitions that have no leader. The answer tells it whether it is fenced and may shut down.
+//! BrokerHeartbeat: a broker reports that it is alive, whether it wants to be fenced or to stop, its failed directories, and the
+//! log end offsets of its partitions that have no leader. The response tells it whether it is fenced and may shut down.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};

@@ -1,5 +1,5 @@
-//! Creates topics for a broker: auto-created ones and those of the coordinators. It succeeds if the topic
-//! exists. Rejects the changes of the coordinators' topics that would lose groups, offsets or transactions.
+//! Creates topics on behalf of a broker: auto-created topics, and the internal topics of the coordinators. A topic that already
+//! exists counts as created. Also rejects changes of the internal topics that would lose groups, offsets or transactions.
 
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::{ErrorCode, Str};
@@ -23,9 +23,9 @@ pub struct NewInternalTopic {
     pub name: Str,
     /// -1 for the broker's default.
     pub num_partitions: i32,
-    /// -1 for the broker's default. Limited to the expected number of brokers, so that a cluster of one
-    /// node can store offsets. A cluster that is just starting must reject the topic instead, because
-    /// otherwise all offsets would stay on its first node.
+    /// The replication factor, or -1 for the broker's default. It is capped at the expected number of brokers, so that a cluster of
+    /// one node can store offsets. While an expected broker has not started yet, the topic is rejected instead, because otherwise
+    /// all offsets would stay on the first node.
     pub replication_factor: i16,
     pub configs: Vec<(&'static str, String)>,
 }
@@ -89,8 +89,8 @@ fn creatable(
     }
 }
 
-/// Applies the partition count and settings that the schema registry's topic needs, where the request leaves them to the defaults.
-/// `None` for other topics.
+/// Fills in the defaults for the schema registry's topic `_schemas`: one partition, and up to three replicas. Rejects a request for
+/// more partitions. Returns `None` for other topics.
 pub(super) fn shape_schemas(
     image: &MetadataImage,
     soft: &ControllerSoftState,
@@ -118,7 +118,8 @@ fn only_one_partition() -> Refusal {
     Refusal::new(ErrorCode::InvalidPartitions, message)
 }
 
-/// The number of partitions decides which partition has a group or a transactional id, so it must never change.
+/// Rejects new partitions for an internal topic. Its number of partitions decides which partition has a group or a transactional
+/// id, so that number must never change.
 pub(super) fn check_growth(topic: &TopicImage) -> Result<(), Refusal> {
     if topic.name == topic_name::SCHEMAS {
         return Err(only_one_partition());

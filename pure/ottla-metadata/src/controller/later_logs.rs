@@ -12,12 +12,13 @@ use crate::image::{MetadataImage, NO_LEADER, PartitionId, PartitionRegistration,
 use crate::record::MetadataRecord;
 use crate::snapshot;
 
-/// The leader epoch is raised by this much, because clients and other replicas may know epochs in which the log got no record. It
-/// is far more than the number of elections that happen without a write.
+/// The leader epoch is raised by this much above the log's last epoch, because clients and other replicas may know later epochs in
+/// which no record was written. The margin is far more than the number of elections that happen without a write.
 pub const EPOCHS_SKIPPED: i32 = 1000;
 
-/// The tagged field that lists the logs whose leader epoch is higher than in `image`, or whose partition `image` lacks. `logs` has
-/// the last leader epoch of each log. The image may be outdated, so the controller compares again.
+/// Builds the tagged field with which a registering broker lists its logs whose leader epoch is higher than in `image`, or whose
+/// partition `image` lacks. `logs` has the last leader epoch of each log. The broker's image may be outdated, so the controller
+/// compares the epochs again.
 pub fn report_later_logs(
     image: &MetadataImage,
     logs: impl Iterator<Item = (PartitionId, i32)>,
@@ -53,7 +54,8 @@ pub(super) fn raise_epochs(
     records: &mut Vec<MetadataRecord>,
     records_max: usize,
 ) -> UpdateProgress {
-    // Compares with the metadata before the registration, which may itself begin the epoch that the log has.
+    // Compare with the metadata from before this registration. The registration may itself start a new leader epoch with the same
+    // number as the log's, which would hide the rollback.
     let is_later = |(id, epoch): &&(PartitionId, i32)| {
         let known = image.topics.partition(id.topic_id, id.partition);
         // The raised epoch must leave room for further elections.
@@ -95,7 +97,7 @@ fn raised(
     (next.leader, next.leader_recovery_state) = (NO_LEADER, RECOVERED);
     next.isr = [broker][..].into();
     (next.eligible_leader_replicas, next.last_known_elr) = Default::default();
-    // The metadata may name a disk that was replaced since. The broker reports the right one.
+    // The metadata may name a disk that has since been replaced. The broker reports the replica's real directory later.
     if let (Some(directory), Some(broker)) =
         (next.directories.get_mut(at), image.brokers.get(broker))
         && !broker.has_online_dir(*directory)

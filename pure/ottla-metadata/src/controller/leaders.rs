@@ -36,8 +36,8 @@ impl TopicRules {
         let name = "min.insync.replicas";
         let of_cluster = image.configs.all_brokers().get(name);
         let min_isr = match overrides.get(name).or(of_cluster) {
-            // A config provider's placeholder may resolve differently on each node. It is treated as 1, with which no replica stays
-            // eligible.
+            // A value with a config provider's placeholder does not parse, and counts as 1, because it may resolve differently on
+            // each node. With a minimum of 1, no replica outside the ISR is an eligible leader.
             Some(written) => written.trim().parse().ok(),
             None => text(name).and_then(|text| text.trim().parse().ok()),
         };
@@ -77,7 +77,7 @@ impl<'a> RulesByTopic<'a> {
     }
 }
 
-/// The brokers of the image, with the changes of the current command.
+/// Tells which brokers may lead, according to the metadata image and to the changes that the current command makes.
 #[derive(Clone, Copy)]
 pub(super) struct Leaders<'a> {
     image: &'a MetadataImage,
@@ -92,12 +92,12 @@ impl<'a> Leaders<'a> {
         Self { image, logs: &soft.logs, slow: &soft.slow, without: None, with: None }
     }
 
-    /// A broker that is active in the image, but not after this command.
+    /// Treats a broker as inactive although the image still has it as active, because the current command fences or stops it.
     pub(super) fn without(self, broker: Option<i32>) -> Self {
         Self { without: broker, ..self }
     }
 
-    /// A broker that is fenced in the image, but not after this command.
+    /// Treats a broker as active although the image still has it as fenced, because the current command unfences it.
     pub(super) fn with(self, broker: Option<i32>) -> Self {
         Self { with: broker, ..self }
     }
@@ -151,7 +151,7 @@ impl<'a> Leaders<'a> {
         self.logs.crash_wait(id)
     }
 
-    /// Directory of a new replica. A broker with several directories reports it later.
+    /// The log directory to record for a new replica on this broker. A broker with several directories reports its choice later.
     pub(super) fn default_directory(&self, id: i32) -> Uuid {
         default_directory(self.image, id)
     }

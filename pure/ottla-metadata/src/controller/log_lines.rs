@@ -9,10 +9,10 @@ use super::{ControllerCommand, ControllerSoftState};
 use crate::image::{MetadataImage, NO_LEADER, NO_LEADER_CHANGE, PartitionRegistration, RECOVERING};
 use crate::record::MetadataRecord;
 
-/// The most partitions that a log line lists by name. The rest are only counted.
+/// The maximum number of partitions that a log line lists by name. The rest are only counted.
 const NAMED_MAX: usize = 5;
 
-/// One line for the controller's log.
+/// One line for the controller's application log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLine {
     /// True for a failure, false for something that was requested or expected.
@@ -119,7 +119,7 @@ impl PartitionEffects {
         self.reassigned += usize::from(is_adding);
     }
 
-    /// Appends the changes to `event`, which happened to broker `id`.
+    /// Returns the text `event`, which describes what happened to broker `id`, followed by its effects on partitions.
     fn describe(&self, event: String, id: i32) -> String {
         let left = self
             .left_isr
@@ -179,8 +179,8 @@ pub fn account(
             let (is_warning, event) = broker_event(before, change, cause, silent_ms)?;
             Some(LogLine { is_warning, text: effects.describe(event, change.broker_id) })
         }
-        // Skip a broker that has the only replica of each of its partitions. It has nothing to catch up with, and leads them again
-        // at once.
+        // Do not log the restart of a broker that has the only replica of each of its partitions. It has nothing to catch up with,
+        // and leads them again at once.
         MetadataRecord::RegisterBroker(record)
             if effects.has_replicated && effects.left_isr.contains_key(&record.broker_id) =>
         {
@@ -225,7 +225,7 @@ pub fn account(
     lines
 }
 
-/// Whether the change is a failure, and a description of it.
+/// Describes the change of a broker's state, and returns whether it is a failure.
 fn broker_event(
     before: &MetadataImage,
     change: &BrokerRegistrationChangeRecord,

@@ -1,6 +1,6 @@
-//! Keeps `min.insync.replicas` consistent while eligible leader replicas are on (KIP-966). Eligibility
-//! depends on the setting. So it must be the same on every broker, and a change of it clears the eligible
-//! replicas of the partitions that may then commit without them.
+//! Keeps `min.insync.replicas` consistent while eligible leader replicas (ELR, KIP-966) are enabled. Which replicas are eligible
+//! depends on this setting, so it must be the same on every broker. A change of the setting clears the ELR of each partition whose
+//! leader may then commit records without those replicas.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use crate::record::MetadataRecord;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// Records that move the setting from single brokers to the whole cluster. Written before the feature is
-/// turned on.
+/// Records that delete `min.insync.replicas` from all single brokers, and set a cluster-wide value if there is none. They are
+/// written before eligible leader replicas are enabled.
 pub(super) fn set_for_whole_cluster(
     image: &MetadataImage,
     soft: &ControllerSoftState,
@@ -44,7 +44,7 @@ pub(super) fn set_for_whole_cluster(
     records
 }
 
-/// Checks a change of the resource's settings while the feature is on.
+/// Checks a change of the resource's settings while eligible leader replicas are enabled.
 pub(super) fn check(
     image: &MetadataImage,
     resource: &ConfigResource,
@@ -76,7 +76,8 @@ pub(super) fn forget_eligible(
     soft: &ControllerSoftState,
     records: &mut Vec<MetadataRecord>,
 ) {
-    // Do this even while the feature is off, because Kafka's controller uses the lists again once it is turned on.
+    // Do this even while eligible leader replicas are disabled, because Kafka's controller uses the old lists again once they are
+    // enabled.
     let cleared = records.iter().filter_map(|record| match record {
         MetadataRecord::Config(config) if config.name == *MIN_INSYNC_REPLICAS => {
             let topic_name = match config.resource_type == ResourceType::Topic.code() {

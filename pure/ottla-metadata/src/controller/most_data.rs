@@ -1,5 +1,8 @@
 //! Finds the replica with the most data, for an election in which no available replica is known to have all
 //! committed records (ADR 27).
+//!
+//! Brokers report the offsets and leader epochs of their logs in their heartbeats. A log has a gap if some of its segment files are
+//! missing; it then keeps its log end offset, but lacks records.
 
 use std::cmp::Reverse;
 
@@ -25,6 +28,7 @@ pub(super) enum Winner {
     Replica(i32),
     /// The election must wait, because a live broker has not reported its log yet.
     Awaited,
+    /// No replica may be elected.
     Nobody,
 }
 
@@ -36,15 +40,15 @@ enum ReplicaRank {
     Emptied(i64),
     /// The replica's broker does not report its logs.
     Unknown,
-    /// A higher last epoch ranks above a longer log. `divergence` checks that the leader of that epoch has really replaced the end
-    /// of the longer log.
+    /// The replica has records. A log whose last record has a higher leader epoch ranks above a longer log. The module `divergence`
+    /// then checks that the leader of that epoch has really replaced the end of the longer log.
     Records {
         last_epoch: i32,
         log_end: i64,
         is_whole: bool,
         log_start: Reverse<i64>,
     },
-    /// The replica's broker does not report its logs, and was the last leader. Apache Kafka elects this replica.
+    /// The replica was the last leader, and its broker does not report its logs. Apache Kafka elects this replica.
     LastLeader,
 }
 
@@ -63,7 +67,7 @@ impl ReplicaRank {
         }
     }
 
-    /// Whether this replica may have the records that another replica lacks because of missing files.
+    /// Whether this replica may have the records that another replica lacks because its segment files are missing.
     fn may_fill_gap(self) -> bool {
         match self {
             Self::Nothing | Self::Emptied(_) => false,
@@ -132,9 +136,10 @@ pub(super) fn find(
         (Some((ReplicaRank::LastLeader, replica)), _) => Winner::Replica(*replica),
         _ if is_awaited => Winner::Awaited,
         _ if needs_permission => Winner::Nobody,
-        // The longest log has a gap, and a shorter one has none. Each may have records that the other lacks, so only an unclean
-        // election may choose. It elects the log without a gap: a follower saves the records that it truncates to a stray folder,
-        // but it never fills a gap in its leader's log.
+        // The longest log has a gap (missing segment files), and a shorter log has none. Each may have records that the other
+        // lacks, so only an unclean election may choose, and it elects the log without a gap. The longer replica then saves the
+        // records that it truncates in a `-stray` directory, whereas a gap in the leader's log would never be filled from a
+        // follower.
         (Some((ReplicaRank::Records { is_whole: false, .. }, _)), Some((_, replica))) => {
             match among {
                 Among::All => Winner::Nobody,
@@ -148,9 +153,9 @@ pub(super) fn find(
     }
 }
 
-/// Elects `latest`, the replica with the latest record, if it has all records that the other `logs` may have committed. Otherwise
-/// only an unclean election may choose, and it elects the replica with the best evidence. Even a known commit is no proof, because
-/// an earlier unclean election may have discarded it.
+/// Elects `latest`, the replica whose last record has the highest leader epoch, if it has all records that the other `logs` may
+/// have committed. Otherwise only an unclean election may choose, and it elects the replica whose log is most likely to be the
+/// valid one. Even a known commit is no proof, because an earlier unclean election may have discarded it.
 fn resolve_divergence(latest: i32, logs: &[(LogExtent, i32)], among: Among) -> Winner {
     let log = logs.iter().find(|(_, replica)| *replica == latest);
     let all = || logs.iter().map(|(log, _)| *log);
@@ -170,8 +175,9 @@ fn resolve_divergence(latest: i32, logs: &[(LogExtent, i32)], among: Among) -> W
     }
 }
 
-/// Ranks as empty the logs that have only deleted records. An empty log may report no leader epoch, which would rank it last. But
-/// the records below its start were committed and then deleted, so a log that ends there or earlier has no valid record.
+/// Ranks a log as empty if it ends at or below the start of another replica's log that reports no leader epoch. An empty log may
+/// report none, which would rank it last. But the records below its start were committed and then deleted, so a log that ends there
+/// or earlier has no record worth keeping.
 fn rank_deleted_last(holdings: &mut [(ReplicaRank, i32)]) {
     let starts = holdings.iter().filter_map(|(holding, _)| match holding {
         ReplicaRank::Records { last_epoch: -1, is_whole: true, log_start, .. } => Some(log_start.0),

@@ -8,7 +8,8 @@ use crate::image::{MetadataImage, ResourceType};
 use crate::record::MetadataRecord;
 
 const KEY: &str = "ottla.move.throttled.rate";
-/// The throttle ends after this time without a reassignment. The command sets it before its reassignments begin.
+/// The throttle is removed after this long without a reassignment. It is not removed at once, because the command sets it before
+/// its reassignments begin.
 pub(super) const IDLE_MAX_MS: i64 = 10_000;
 
 /// Whether the throttle is set, and no partition is being reassigned.

@@ -30,7 +30,7 @@ pub(super) enum ElectionKind {
     Unclean,
 }
 
-/// The wanted state of a partition. [`PartitionChange::build`] turns it into a record.
+/// The intended new state of a partition. [`PartitionChange::build`] turns it into a record.
 pub(super) struct PartitionChange<'a> {
     partition: &'a PartitionRegistration,
     id: PartitionId,
@@ -48,7 +48,8 @@ pub(super) struct PartitionChange<'a> {
     directories: BTreeMap<i32, Uuid>,
     /// A broker that may have lost records which it acknowledged. It is not eligible (KIP-966).
     unclean_shutdown: Option<i32>,
-    /// The replica of `unclean_shutdown` is in a new log directory, so it does not count as the last known leader either.
+    /// True if the replica on the broker `unclean_shutdown` is in a new log directory. It then does not count as the last known
+    /// leader either.
     is_replaced: bool,
 }
 
@@ -178,8 +179,8 @@ impl<'a> PartitionChange<'a> {
             partition_id: self.id.partition,
             ..Default::default()
         };
-        // The epochs must not overflow, and one epoch must not have two leaders. So the last change before an overflow leaves the
-        // partition without a leader.
+        // The epochs must not overflow, and one epoch must not have two leaders. So the last change that is possible before an
+        // overflow leaves the partition without a leader.
         if self.partition.changes_left() <= 1 {
             record.leader = NO_LEADER;
             let is_due = self.partition.has_leader() && self.partition.changes_left() == 1;
@@ -209,7 +210,8 @@ impl<'a> PartitionChange<'a> {
         is_change(&record).then_some(record)
     }
 
-    /// The old replicas are deleted only if a remaining one is available. A replica that is down may never return.
+    /// Completes the reassignment if its new replicas are in sync. The old replicas are removed only if one of the remaining
+    /// replicas is available, because a replica that is down may never return.
     fn complete_reassignment(&mut self, leaders: &Leaders<'_>) {
         let completed =
             reassignment::completed(&self.replicas, &self.removing, &self.adding, &self.isr);
@@ -227,7 +229,8 @@ impl<'a> PartitionChange<'a> {
     /// reassignment removed are not eligible; Kafka's controller keeps them in the list.
     fn track_eligible(&mut self) {
         if !self.rules.eligible_leader_replicas {
-            // A partition that had no leader when the feature was turned off keeps its list until it has one.
+            // Eligible leader replicas are disabled. A partition that had no leader when they were disabled keeps its list of them
+            // until it has a leader again.
             let (replicas, unclean) = (&self.replicas, self.unclean_shutdown);
             let is_kept = self.partition.isr.is_empty();
             self.eligible.retain(|id| is_kept && replicas.contains(id) && unclean != Some(*id));
@@ -244,7 +247,7 @@ impl<'a> PartitionChange<'a> {
                 && !self.isr.contains(id)
                 && self.unclean_shutdown != Some(*id)
         });
-        // The order in which Kafka's controller writes them.
+        // Sort the eligible replicas, because Kafka's controller writes them in this order.
         eligible.sort_unstable();
         self.eligible = eligible;
     }
@@ -291,7 +294,8 @@ impl<'a> PartitionChange<'a> {
         let quick = self.replicas.iter().copied().filter(|id| !leaders.is_slow(*id));
         let mut candidates = candidates.chain(quick).chain(self.replicas.iter().copied());
         if let Some(leader) = candidates.find(|id| is_valid(*id)) {
-            // A broker that restarts leaves the ISR of a partition that keeps its leader, and catches up before it is back.
+            // No logs need to be compared if the partition has had a leader until now. A broker that restarts leaves the ISR of
+            // such a partition, and has caught up by the time it rejoins.
             if self.partition.has_leader() && !self.isr.is_empty() {
                 return Elected::clean(leader);
             }
@@ -360,7 +364,7 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// Stores the leader when the ISR becomes empty, and deletes it when there is a new leader.
+    /// Records the last known leader (KIP-966) when the ISR becomes empty, and clears it when there is a new leader.
     fn record_last_known_leader(&self, record: &mut PartitionChangeRecord) {
         if !self.rules.eligible_leader_replicas {
             return;

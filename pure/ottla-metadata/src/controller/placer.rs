@@ -65,8 +65,8 @@ pub(super) struct Placer {
 }
 
 impl Placer {
-    /// `brokers` are those that accept new replicas. A broker in controlled shutdown is used only if
-    /// `factor` cannot be reached without it, so that topics can be created during a restart. Kafka rejects
+    /// Creates a placer for `brokers`, which are those that accept new replicas. A broker in controlled shutdown is used only if
+    /// the replication factor `factor` cannot be reached without it, so that topics can be created during a restart. Kafka rejects
     /// such a topic until the broker has stopped, and uses the broker from then on.
     pub(super) fn new<'a>(
         brokers: impl Iterator<Item = &'a BrokerRegistration>,

@@ -12,7 +12,8 @@ use crate::image::MetadataImage;
 
 /// Size of a block, as in Kafka.
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
-/// A clock beyond the year 2255 counts as that year. Ids then stay exact in a JSON number, and never run out.
+/// A wall-clock time beyond the year 2255 is capped at that year. Producer ids then stay small enough to be exact in a JSON number,
+/// and never run out.
 const WALL_MAX_MS: i64 = 9_000_000_000_000;
 
 /// The producer ids from `first` to `first + length - 1`. They belong to one broker.

@@ -59,7 +59,7 @@ pub(super) fn alter(
     ControllerDecision { records, reply: ControllerReply::AlterClientQuotas(response) }
 }
 
-/// The answer to one entry of AlterClientQuotas.
+/// The result for one entry of an AlterClientQuotas request.
 pub fn quota_result(
     entry: &EntryData,
     refusal: &Refusal,

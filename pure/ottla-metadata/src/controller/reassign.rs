@@ -40,7 +40,8 @@ pub(super) fn alter(
             let allow_factor = request.allow_replication_factor_change;
             let key = (&topic.name, wanted.partition_index);
             let outcome = if changed.contains(&key) {
-                // Both changes would be computed from the same state, and applying both would give a result that neither asked for.
+                // Reject a second change of the same partition. Both changes would be computed from the same state, and applying
+                // both would give a result that neither asked for.
                 Err(Refusal::invalid_request("The request changes this partition twice."))
             } else if records.len() < RECORDS_MAX {
                 alter_one(image, soft, &topic.name, wanted, allow_factor)

@@ -25,7 +25,7 @@ const VERSION_WITH_PREVIOUS_EPOCH: i16 = 3;
 pub(super) struct RegistrationCommand {
     pub(super) request: BrokerRegistrationRequest,
     pub(super) version: i16,
-    /// See [`super::ControllerCommand::RegisterBroker`].
+    /// Whether the broker is unfenced at once, because it runs in this process. See [`super::ControllerCommand::RegisterBroker`].
     pub(super) unfence: bool,
 }
 
@@ -47,8 +47,8 @@ pub(super) fn register(
     if same.is_none() && !planted(Plant::FormerLifeStaysInSync) {
         let detects = version >= VERSION_WITH_PREVIOUS_EPOCH;
         let is_clean = !detects || existing.is_some_and(|broker| has_all_records(broker, &request));
-        // Without eligible leader replicas and without log reports, only the ISR records which replica had the most data, so its
-        // last member must stay in it.
+        // If there are no eligible leader replicas and the broker does not report its log end offsets, only the ISR shows which
+        // replica had the most data. Its last member must then stay in it, even after an unclean shutdown.
         let is_comparable = sends_reports || image.features.has_eligible_leader_replicas();
         let may_lack_records = !is_clean && is_comparable;
         let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
@@ -63,7 +63,8 @@ pub(super) fn register(
     let broker_epoch = same.map_or(image.next_offset, |broker| broker.epoch);
     let logs = later_logs::reported(&request);
     let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
-    // A new node with fresh disks reuses the id of an unregistered one. It must not inherit the cordon of the decommissioned node.
+    // Detect a new node with empty disks that reuses the id of an unregistered broker. It must not inherit the `cordoned.log.dirs`
+    // setting of that decommissioned broker.
     let is_successor = existing.is_none() && request.previous_broker_epoch < 0;
     records.push(record(image, request, same, broker_epoch).into());
     if is_successor {
@@ -92,7 +93,7 @@ pub(super) fn register(
 }
 
 /// Whether the new process has the disks of the registered process, in the state in which that process left them. If the broker had
-/// asked for a controlled shutdown and its disk knows nothing of that, the disk was restored from a backup.
+/// asked for a controlled shutdown but now reports a crash, its disk is assumed to be restored from a backup.
 fn has_all_records(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
     let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
     existing.epoch == request.previous_broker_epoch
@@ -216,14 +217,14 @@ fn supports(name: &str, finalized: i16, min: i16, max: i16) -> Result<(), Refusa
 }
 
 struct RestartKind {
-    /// The broker has stopped in order, and has proven that it has all of its records. The metadata may not show that stop, because
-    /// the last node of a cluster has no quorum to record it.
+    /// True if the broker has shut down cleanly, and has proven that it has all of its records. The metadata may not show that
+    /// shutdown, because the last node of a cluster to stop has no quorum to record it.
     is_orderly: bool,
     may_lack_records: bool,
 }
 
-/// Removes a restarted broker from its ISRs. If it may have lost records that it acknowledged, it leaves them
-/// also as their last member, and is not an eligible leader replica either.
+/// Removes a restarted broker from its ISRs. If it may have lost records that it acknowledged, it is removed even where it is the
+/// last member of the ISR, and it does not become an eligible leader replica.
 fn leave_old_isrs(
     image: &MetadataImage,
     soft: &ControllerSoftState,
@@ -232,7 +233,7 @@ fn leave_old_isrs(
     is_own: bool,
     records: &mut Vec<MetadataRecord>,
 ) -> UpdateProgress {
-    // A partition with this single replica stays as it is if the broker runs in this process. Its log
+    // Skip a partition whose only replica is on this broker, if the broker runs in the controller's process. Its log simply
     // continues where it ends, and no other replica has read from it.
     let shared = |at: &PartitionId| match updates::find(image, *at) {
         Some((_, partition)) => !is_own || partition.replicas != [id],

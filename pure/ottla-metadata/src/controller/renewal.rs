@@ -1,4 +1,6 @@
-//! Starts new leader epochs, see [`super::ControllerCommand::RenewLeaderEpochs`].
+//! Starts a new leader epoch for each partition that a restarted broker still leads. The broker may have lost records in the
+//! restart, and its new records must not get the same offsets in the same epoch. See
+//! [`super::ControllerCommand::RenewLeaderEpochs`].
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::PartitionChangeRecord;
@@ -16,7 +18,8 @@ pub(super) fn renew_leader_epochs(
         let message = format!("Broker {broker_id} is not registered.");
         return ControllerDecision::refuse(ErrorCode::BrokerIdNotRegistered, message);
     };
-    // One pass for each epoch of the broker. It continues where the last command stopped.
+    // Go through the partitions only once for each broker epoch. If the last command did not reach them all, continue where it
+    // stopped.
     let from = match soft.renewal {
         Some((epoch, position)) if epoch == broker.epoch => position,
         _ => 0,

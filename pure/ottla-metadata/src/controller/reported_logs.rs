@@ -22,7 +22,7 @@ pub(super) enum ReplicaReport {
     Unavailable,
     /// The report is expected with a heartbeat. If no heartbeat comes, the broker is fenced.
     Awaited,
-    /// The broker sends no reports: it is Apache Kafka, or an earlier release.
+    /// The broker does not report its logs, because it runs Apache Kafka or an earlier release of Ottla.
     Never,
 }
 
@@ -30,7 +30,9 @@ pub(super) enum ReplicaReport {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CrashWait {
     NoCrash,
+    /// The broker has returned from a crash, and elections still wait for the other replicas to report.
     Running,
+    /// The broker has returned from a crash, and the time for waiting has passed.
     Over,
 }
 

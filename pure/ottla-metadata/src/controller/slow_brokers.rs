@@ -1,5 +1,6 @@
-//! The brokers that are slow (ADR 57). Leaders find them, and repeat them in each heartbeat, so a new controller has them again
-//! after one interval. Elections, the balancer and the commands all read this one list.
+//! The list of brokers that are alive but slow (ADR 57). Partition leaders detect slow brokers and report them in every heartbeat,
+//! so a new controller has the list again after one heartbeat interval. Elections, the balancer and the command-line tools all read
+//! this one list.
 
 use std::collections::BTreeMap;
 

@@ -41,12 +41,12 @@ pub struct ControllerSoftState {
     pub(super) unfinished: UnfinishedWork,
     /// `None` before the first command.
     pub(super) clocks: Option<Clocks>,
-    /// Progress of the renewal of leader epochs: the broker epoch, and the number of partitions done.
+    /// How far the bumping of leader epochs for a restarted broker has come: its broker epoch, and the number of partitions done.
     pub(super) renewal: Option<(i64, usize)>,
 }
 
 impl ControllerSoftState {
-    /// `seed` is used for topic ids. Every process needs its own.
+    /// `seed` is the seed for random topic ids. It must be different in every process.
     pub fn new(node_id: i32, config: Arc<BrokerConfig>, seed: [u64; 4]) -> Self {
         Self {
             node_id,

@@ -13,10 +13,10 @@ use super::{ControllerDecision, ControllerReply, ControllerSoftState, fencing, m
 use crate::image::{MetadataImage, PartitionId};
 use crate::record::MetadataRecord;
 
-/// Limit of elections in one tick, as in Kafka.
+/// The maximum number of elections in one tick, as in Kafka.
 pub(super) const ELECTIONS_MAX: usize = 1_000;
 
-/// Longest time between two elections of preferred leaders while the balancer is on.
+/// The maximum time between two rounds of preferred leader elections while the balancer is on.
 const BALANCED_PREFERRED_MS: i64 = 3_000;
 
 /// Times at which periodic work was done last.
@@ -26,8 +26,8 @@ pub(super) struct Clocks {
     pub(super) unclean_ms: i64,
     /// Time of the last written records.
     pub(super) written_ms: i64,
-    /// The last time at which the throttle for reassignments was either in use or not set. An idle throttle expires relative to
-    /// this time.
+    /// The last time at which the replication throttle for reassignments was either in use or not set. A throttle that stays unused
+    /// is removed some time after this.
     pub(super) throttle_used_ms: i64,
 }
 
@@ -60,7 +60,7 @@ impl Intervals {
         let balances = config.auto_leader_rebalance_enable && image.topics.has_not_preferred();
         let has_leaderless = image.topics.without_leader().next().is_some();
         let idle = i64::from(soft.config.quorum.metadata_max_idle_interval_ms);
-        // Only other brokers need no-op records.
+        // Write no-op records only if a broker on another node reads the metadata log.
         let has_readers = image.brokers.iter().any(|broker| broker.id != soft.node_id);
         Self {
             preferred_ms: balances.then_some(preferred),
@@ -115,7 +115,7 @@ pub(super) fn tick(
     ControllerDecision { records, reply: ControllerReply::Done }
 }
 
-/// Fences one broker per tick. Heartbeats of the others may arrive before the next one.
+/// Fences at most one broker whose session has expired. Heartbeats of other such brokers may still arrive before the next tick.
 fn fence_expired(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,

@@ -9,8 +9,8 @@ use super::{ControllerDecision, ControllerReply, ControllerSoftState, RECORDS_MA
 use crate::image::{DelegationToken, MetadataImage};
 use crate::record::MetadataRecord;
 
-/// Limit of tokens in the cluster, because every user may create tokens and every node holds them in memory. Expired tokens count
-/// until they are removed.
+/// The maximum number of tokens in the cluster, because every user may create tokens and every node holds them in memory. Expired
+/// tokens count until they are removed.
 const TOKENS_MAX: usize = 50_000;
 /// Limit per requester, so that one user cannot use up the cluster's limit.
 const TOKENS_OF_REQUESTER_MAX: usize = 10_000;

@@ -33,7 +33,8 @@ pub(super) fn create(
         *seen.entry(&topic.name).or_default() += 1;
     }
     let excessive = partitions_asked(soft, &request.topics) > RECORDS_MAX as i64;
-    // A copy with the topics of this request, so that later ones are checked against earlier ones.
+    // Work on a copy of the image, to which each new topic is added, so that later topics of the request are checked against
+    // earlier ones.
     let mut scratch = image.clone();
     let mut records = Vec::new();
     let mut answered = BTreeSet::new();
@@ -169,7 +170,8 @@ pub(super) fn delete(
             None => ids[id] > 1,
         };
         let outcome = deletable(image, soft, name.as_ref(), *id, duplicate, version);
-        // A topic that is named twice, by name and by id, is not deleted. Its name gets the error.
+        // A topic that the request names both by name and by id is not deleted. Only the entry with its name gets a result, which
+        // is an error.
         let twice = |topic: &TopicImage| match name {
             Some(_) => ids.contains_key(&topic.id),
             None => names.contains_key(&topic.name),
@@ -199,7 +201,7 @@ fn deletable<'a>(
     version: i16,
 ) -> Result<&'a TopicImage, Refusal> {
     if !soft.config.topic.delete_topic_enable {
-        // The error code exists since version 3.
+        // TOPIC_DELETION_DISABLED exists only since version 3 of the request.
         let code = match version {
             3.. => ErrorCode::TopicDeletionDisabled,
             _ => ErrorCode::InvalidRequest,

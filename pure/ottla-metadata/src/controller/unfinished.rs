@@ -53,8 +53,8 @@ impl UnfinishedWork {
             _ => false,
         };
         let topics = &image.topics;
-        // A change of log directories checks the leader against its old directory, so these very records may leave a partition
-        // without a leader that the image does not show yet.
+        // When a replica's log directory changes, the election still checks the replica against its old directory. So `records` may
+        // leave a partition without a leader, which the image does not show yet.
         let removes_leader = |record: &MetadataRecord| {
             matches!(record, MetadataRecord::PartitionChange(change)
                 if change.leader == NO_LEADER && change.directories.is_some())

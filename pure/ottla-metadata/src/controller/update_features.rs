@@ -27,7 +27,8 @@ const LEVELS_WITH_NEW_RECORDS: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32
 /// Lowest `metadata.version`, and the highest that Kafka's own code knows.
 const METADATA_VERSIONS: (i16, i16) = (7, 34);
 
-/// (feature, level, other feature, level that the other one needs).
+/// Dependencies between features. Each entry has a feature and its level, and then another feature and the minimum level that this
+/// other feature must have.
 const NEEDS: [(&str, i16, &str, i16); 1] = [(ELIGIBLE_LEADER_REPLICAS, 1, METADATA_VERSION, 23)];
 
 pub(super) fn update(
@@ -132,7 +133,7 @@ fn update_one(
         return invalid(why);
     }
     if name == KRAFT_VERSION {
-        // The quorum stores the level in its own records.
+        // Write no metadata record for `kraft.version`, because the Raft layer stores that level in its own records.
         return Ok(Vec::new());
     }
     let record = FeatureLevelRecord {

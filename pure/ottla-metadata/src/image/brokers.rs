@@ -73,7 +73,8 @@ impl BrokerRegistration {
     }
 }
 
-/// A plain map: there are so few brokers that sharing parts of it between images would save nothing.
+/// The registered brokers. They are in a plain map, because there are so few that sharing parts of it between images would save
+/// nothing.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Brokers {
     by_id: BTreeMap<i32, BrokerRegistration>,

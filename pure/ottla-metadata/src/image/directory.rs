@@ -16,7 +16,8 @@ pub fn is_reserved(directory: Uuid) -> bool {
     directory.as_u128() < RESERVED_END
 }
 
-/// If the broker reported no directories, all of them count as online: it would stop if it lost one.
+/// Whether a directory is among the broker's `online` ones. If the broker reported no directories, all count as online, because
+/// such a broker stops when a directory fails.
 #[inline]
 pub fn is_online(directory: Uuid, online: &[Uuid]) -> bool {
     match directory {
@@ -26,7 +27,7 @@ pub fn is_online(directory: Uuid, online: &[Uuid]) -> bool {
     }
 }
 
-/// One directory per replica. Records from before 3.7-IV2 have none.
+/// Returns one directory for each replica. Records from before 3.7-IV2 have no directories, so placeholders are filled in.
 pub(super) fn one_each(directories: &[Uuid], replicas: usize) -> SmallVec<[Uuid; 1]> {
     match directories.len() == replicas {
         true => directories.into(),

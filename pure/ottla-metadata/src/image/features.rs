@@ -22,7 +22,7 @@ pub struct Supported {
     pub name: &'static str,
     pub min: i16,
     pub max: i16,
-    /// Level in a new cluster. 0 means off and has no record.
+    /// The feature's level in a new cluster. 0 means that the feature is off, and no record is written for it.
     pub initial: i16,
     /// Lowest `metadata.version` at which the feature can be on.
     pub since: i16,
@@ -81,22 +81,22 @@ impl Features {
         self.level(METADATA_VERSION)
     }
 
-    /// Since 3.6-IV0. Before that, a smaller ISR needs a new leader epoch (KAFKA-15021).
+    /// Whether the ISR can shrink without a new leader epoch, which it can since `metadata.version` 3.6-IV0 (KAFKA-15021).
     pub fn keeps_epoch_on_isr_shrink(&self) -> bool {
         self.metadata_version() >= 12
     }
 
-    /// Since 3.6-IV2.
+    /// Whether the cluster supports delegation tokens, which it does since `metadata.version` 3.6-IV2.
     pub fn has_delegation_tokens(&self) -> bool {
         self.metadata_version() >= 14
     }
 
-    /// Since 3.7-IV0 (KIP-919).
+    /// Whether controllers can register (KIP-919), which they can since `metadata.version` 3.7-IV0.
     pub fn has_controller_registration(&self) -> bool {
         self.metadata_version() >= 15
     }
 
-    /// Since 4.4-IV2.
+    /// Whether controllers can be unregistered, which they can since `metadata.version` 4.4-IV2.
     pub fn has_controller_unregistration(&self) -> bool {
         self.metadata_version() >= 33
     }
@@ -106,7 +106,8 @@ impl Features {
         self.metadata_version() >= 17
     }
 
-    /// Since 4.0-IV1, with a feature level of its own (KIP-966).
+    /// Whether eligible leader replicas (KIP-966) are enabled. They have a feature level of their own, and need `metadata.version`
+    /// 4.0-IV1.
     pub fn has_eligible_leader_replicas(&self) -> bool {
         self.metadata_version() >= 23 && self.level(ELIGIBLE_LEADER_REPLICAS) >= 1
     }

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::ops::Deref;
 
-/// Ids that are stored in place.
+/// The number of ids that are stored inline, without an allocation.
 const FEW: usize = 3;
 
 /// A list of broker ids that needs no allocation for up to three.

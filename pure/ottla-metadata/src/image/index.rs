@@ -1,5 +1,5 @@
-//! Indexes of partitions by broker: those that it leads, is in sync for, or is eligible for. The loss of a
-//! broker costs time for its own partitions only, not for all of the cluster.
+//! Indexes of partitions by broker: the partitions that a broker leads, those whose ISR it is in, and those for which it is an
+//! eligible leader replica. With them, handling a broker's failure visits only its own partitions, and not all of the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -93,7 +93,7 @@ impl PartitionRegistration {
         next
     }
 
-    /// Changes that are possible before an epoch would wrap.
+    /// The number of further changes that are possible before the leader epoch or the partition epoch would overflow.
     pub(crate) fn changes_left(&self) -> i32 {
         i32::MAX - self.leader_epoch.max(self.partition_epoch).max(0)
     }

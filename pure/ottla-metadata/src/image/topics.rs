@@ -125,7 +125,7 @@ impl TopicsImage {
         self.index.reassigning()
     }
 
-    /// An existing topic that has the same name in metrics.
+    /// An existing topic whose name collides with `name` in metric names, where `.` becomes `_`.
     pub fn colliding(&self, name: &str) -> Option<&Str> {
         self.by_collision_key.get(&topic_name::collision_key(name)?)?.iter().min()
     }

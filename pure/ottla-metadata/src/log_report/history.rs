@@ -1,9 +1,10 @@
-//! The part of a report that shows where two logs differ, and which side of the difference was committed.
+//! `LogHistory`: the leader epochs and the high watermark that a broker reports for a replica of a partition without a leader. With
+//! them, the controller can tell where two replicas' logs diverge, and which of them has the committed records.
 
 use ottla_protocol::private_fields::{EarlierEpoch, ReportedHistory};
 
-/// The number of leader epochs that a report lists before the epoch of the last record. They matter only if none of their records
-/// is known to be committed, so more are rarely needed.
+/// The number of leader epochs that a report lists before the epoch of the last record. Older epochs matter only if no record of
+/// the listed ones is known to be committed, which is rare.
 const EARLIER_EPOCHS: usize = 3;
 const NO_EPOCH: (i32, i64) = (-1, -1);
 
@@ -30,6 +31,7 @@ pub enum LogStanding {
     Valid = 0,
     /// The replica's broker has skipped part of the metadata log, and may have missed an unclean election.
     Unknown = 1,
+    /// An unclean election has chosen another replica, and this one has been neither leader nor follower since.
     PassedOver = 2,
 }
 

@@ -29,7 +29,7 @@ impl QuotaWindow {
 /// A rate over a sliding window, measured as Kafka does so that clients see the same throttle times.
 #[derive(Debug, Default)]
 pub struct RateMeter {
-    /// Oldest first. There is at most one more than the window has.
+    /// The samples, oldest first. There is at most one more than the window's number of samples.
     samples: VecDeque<RateSample>,
 }
 
@@ -80,7 +80,8 @@ impl RateMeter {
     }
 }
 
-/// Allows a burst of one window, then the limit. It may be overdrawn, so that any single amount passes (KIP-599).
+/// A token bucket (KIP-599) that holds as many tokens as the limit allows in one quota window. It may be overdrawn, so that a
+/// single request of any size can pass.
 #[derive(Debug, Default)]
 pub struct TokenBucket {
     /// Tokens missing from the full bucket at `at_ms`.

@@ -28,10 +28,10 @@ pub struct AckRange {
 }
 
 impl AckRange {
-    /// Checks the form of one partition's acknowledgements. `renews` is the request's `IsRenewAck` (KIP-1222).
+    /// Checks that the acknowledgements for one partition are well-formed. `renews` is the request's `IsRenewAck` (KIP-1222).
     ///
     /// # Errors
-    /// INVALID_REQUEST.
+    /// INVALID_REQUEST if they are malformed.
     pub fn check(ranges: &[AckRange], renews: bool) -> Result<(), QueueRefusal> {
         let mut previous = -1;
         let known = GAP..=if renews { RENEW } else { REJECT };

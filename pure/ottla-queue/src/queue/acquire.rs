@@ -1,5 +1,8 @@
 //! Acquires records for a share consumer, the lowest offsets first. The queue chooses the offsets, the caller reads them from the
 //! log, and the queue locks only those that were read.
+//!
+//! Ottla's share groups can delay records and deliver each key in order. Such a group must first scan records, which means to read
+//! their keys and headers. A record is finished once it is accepted or archived.
 
 use std::ops::Range;
 
@@ -11,8 +14,8 @@ use crate::notices::NoticeKind;
 use crate::reading::LogReading;
 use crate::spans::{LockHolder, OffsetSpan, SpanState};
 
-/// When the share coordinator cannot store more ranges, a fetch searches for records next to finished ones, because their ranges
-/// will merge. It skips at most this many other ranges.
+/// When the share coordinator has no room for more offset ranges, a fetch looks for available records that directly follow finished
+/// ones, because finishing those adds no range. The search gives up after it has skipped this many other ranges.
 const PASSED_OVER_MAX: usize = 1000;
 
 /// The part of a ShareFetch that concerns one partition.
@@ -21,7 +24,7 @@ pub struct AcquireParams {
     pub max_records: i64,
     /// Records that are delivered for the first time are listed in ranges of about this many offsets.
     pub batch_size: i64,
-    /// `max_records` is not rounded up to the end of a batch (KIP-1206).
+    /// If true, the fetch acquires at most `max_records`, even if that ends in the middle of a batch (KIP-1206).
     pub is_exact: bool,
     /// The group may see only the offsets below this one.
     pub upper: i64,
@@ -59,8 +62,8 @@ impl SharedQueue {
         self.next_step(&terms, false).is_some()
     }
 
-    /// The read that a fetch needs next, or `None` if it has to wait. With `fills`, more records are scanned first, unless the
-    /// response would be full already.
+    /// The read that a fetch needs next, or `None` if the fetch has to wait. If `fills` is set, more records are scanned until
+    /// there are enough for a full response. Otherwise they are scanned only until one record can be delivered.
     pub fn next_step(&self, terms: &AcquireParams, fills: bool) -> Option<QueueStep> {
         let wanted = self.choose(terms).wanted();
         let (most, _) = self.allowance(terms);
@@ -134,7 +137,7 @@ impl SharedQueue {
         self.spans.set(offsets, count, SpanState::Held { holder, until_ms });
     }
 
-    /// The most records that this fetch may acquire, and the offset below which they must lie.
+    /// The maximum number of records that this fetch may acquire, and the offset below which they must lie.
     fn allowance(&self, terms: &AcquireParams) -> (i64, i64) {
         let (sums, locks_max) = (self.spans.sums(), self.rules.locks_max);
         let (start, end) = (self.spans.start(), self.spans.end());
@@ -231,7 +234,8 @@ impl SharedQueue {
         Some(if count + 1 >= limit { 1 } else { whole.checked_shr(halvings).unwrap_or(0).max(1) })
     }
 
-    /// Rounds new offsets up to the end of their batch and splits them at batch boundaries, as Kafka does.
+    /// Extends a range of offsets that were never delivered to the end of its last batch, and splits it at batch boundaries, as
+    /// Kafka does.
     fn cut_fresh(
         &mut self,
         fresh: Range<i64>,

@@ -15,14 +15,14 @@ use crate::spans::{SpanState, SpanTimer};
 
 /// Excerpts keep the records that are due within this time. All excerpts are dropped together when it has passed.
 const AHEAD_MS: i64 = 10_000;
-/// Limit for the excerpts of one queue.
+/// The maximum memory for the excerpts of one share partition.
 const EXCERPTS_BYTES_MAX: usize = 16 << 20;
 /// The memory that an excerpt needs in addition to its records and ranges.
 const EXCERPT_OVERHEAD_BYTES: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct DueExcerpts {
-    /// By first offset.
+    /// The excerpts, by the first offset of their batch.
     batches: BTreeMap<i64, ReadBatch>,
     /// The size of the excerpts. It includes excerpts that were replaced, so that the limit also bounds the work of making them.
     bytes: usize,
@@ -79,13 +79,14 @@ impl SharedQueue {
         }
     }
 
-    /// The memory of the records that [`SharedQueue::read_ahead`] has kept.
+    /// The bytes of memory that the records cached by [`SharedQueue::read_ahead`] use.
     pub fn ahead_bytes(&self) -> usize {
         self.ahead.bytes
     }
 
-    /// The offsets that a consumer may get by these times, with adjacent ranges merged. Empty if none of them waits for a timer,
-    /// because records that are all available are read in order and need no cache.
+    /// The parts of `offsets` that can be delivered by the given monotonic and wall-clock times, with adjacent ranges merged. The
+    /// result is empty if none of them waits for a timer, because records that are all available are read in order and need no
+    /// cache.
     fn due_within(&self, offsets: Range<i64>, monotonic_ms: i64, wall_ms: i64) -> Vec<Range<i64>> {
         let (mut due, mut has_timer) = (Vec::<Range<i64>>::new(), false);
         for span in self.spans.within(offsets) {

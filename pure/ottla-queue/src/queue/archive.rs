@@ -1,4 +1,6 @@
-//! Archives offsets that no consumer will accept: records that the group gives up on, and offsets without a record.
+//! Archives offsets that no consumer will accept: offsets without a record, and records that the group gives up on because they
+//! were rejected, reached the delivery limit or expired. A dead letter is the record that is written to the group's dead-letter
+//! topic for such a record (KIP-1191).
 
 use std::ops::Range;
 
@@ -8,7 +10,7 @@ use crate::dead_letters::{DeadLetterCause, DeadRange};
 use crate::reading::{LogReading, RecordFacts};
 use crate::spans::SpanState;
 
-/// Limit of the ranges for one batch of dead letters.
+/// The maximum number of offset ranges that one batch of dead letters covers.
 const DEAD_RANGES_MAX: usize = 1000;
 
 impl SharedQueue {

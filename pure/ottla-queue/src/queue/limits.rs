@@ -1,5 +1,6 @@
-//! Limits on the number of delayed, backing-off and blocked records. Below these limits, a record that waits does not hold up any
-//! other.
+//! Limits on how many records of a share partition may wait: for their delay, for a back-off, or for an older record with the same
+//! key. Waiting records take up offset ranges, both in memory and at the share coordinator. Below these limits, a record that waits
+//! does not hold up any other.
 
 use super::SharedQueue;
 use crate::notices::QueueLimit;
@@ -8,10 +9,10 @@ use crate::notices::QueueLimit;
 pub(super) const RANGES_ASSURED: i64 = 40_000;
 /// A partition tracks no further records while it has this many ranges and keyed records in memory. Each takes about 100 bytes.
 const TRACKED_MAX: usize = 3_500_000;
-/// Every partition may track this many, even if the node's overall limit is reached.
+/// Every partition may keep this many ranges and keyed records in memory, even if the node's overall limit is reached.
 const TRACKED_ASSURED: usize = 5000;
-/// The scan pauses while this many records wait for an older record with the same key. With few distinct keys, it would otherwise
-/// read the whole backlog.
+/// The scan, which reads the keys of records before their delivery, pauses while this many records wait for an older record with
+/// the same key. With few distinct keys, it would otherwise read the whole backlog.
 const BLOCKED_MAX: i64 = 1_100_000;
 
 impl SharedQueue {
@@ -50,13 +51,14 @@ impl SharedQueue {
         }
     }
 
-    /// Only offsets below this one may add a range to the stored state. Beyond it, only records whose range will merge with an
-    /// existing one are delivered.
+    /// The offset below which a delivery may add a new range to the state at the share coordinator. It limits nothing until that
+    /// state is nearly full. Beyond it, only records whose range will merge with an existing one are delivered.
     pub(super) fn storable_end(&self) -> i64 {
         self.end_within(self.ranges_max - 2000 - 3 * self.rules.locks_max)
     }
 
-    /// No offset at or after this one is delivered.
+    /// The offset from which no record is delivered at all, because the state at the share coordinator is full. `i64::MAX` while it
+    /// has room.
     pub(super) fn servable_end(&self) -> i64 {
         self.end_within(self.ranges_max - 1000 - 2 * self.rules.locks_max)
     }

@@ -1,4 +1,5 @@
-//! Builds a queue from the stored state, and follows changes of the group's settings.
+//! Builds a share partition (`SharedQueue`) from the state that the share coordinator has stored, and applies changes of the
+//! group's settings to it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,7 +27,8 @@ pub struct RetryPause {
 }
 
 impl SharedQueue {
-    /// Offsets in no stored range are available, and were never delivered. The ranges may overlap.
+    /// Builds the queue from its stored start offset and offset ranges, which may overlap. An offset that is in no stored range is
+    /// available, and was never delivered.
     pub fn restore(rules: QueueRules, now: QueueTime, start: i64, stored: &[StateBatch]) -> Self {
         let mut queue = SharedQueue {
             rules,
@@ -46,7 +48,7 @@ impl SharedQueue {
             totals: QueueTotals::default(),
             notices: PendingNotices::default(),
         };
-        // As in the share coordinator, the higher count and state wins an overlap.
+        // Where ranges overlap, the higher delivery count wins, and then the higher state, as in the share coordinator.
         let mut stored: Vec<&StateBatch> = stored.iter().collect();
         stored.sort_by_key(|range| (range.delivery_count, range.delivery_state));
         for range in stored {
@@ -78,7 +80,7 @@ impl SharedQueue {
                 }
                 SpanState::Available if planted(Plant::ShareGapsFinished) => self.finish(offsets),
                 SpanState::Archiving => {
-                    // The cause is not stored, so infer it from the delivery count.
+                    // The reason why the group gave up on these records is not stored, so infer it from the delivery count.
                     let cause = match count {
                         0 => DeadLetterCause::TimeToLive,
                         _ if count >= self.rules.delivery_limit => DeadLetterCause::DeliveryLimit,

@@ -1,5 +1,5 @@
-//! Scans records ahead of their delivery, for groups that delay records or deliver each key in order. The result is not stored: a
-//! new leader scans again.
+//! Scans records, which means to read their keys and headers before they are delivered. Groups that delay records or deliver each
+//! key in order need this. The result is not stored, so a new leader of the partition scans again.
 
 use std::ops::Range;
 

@@ -82,8 +82,8 @@ impl SharedQueue {
         self.spans.timed(timer).next().map(|(_, span)| span)
     }
 
-    /// Ends a lock. The records are available at once, before the write: if the delivery count is lost, that only allows one more
-    /// delivery.
+    /// Ends an acquisition lock that was not acknowledged. The records are released without waiting for the write to the share
+    /// coordinator: if their delivery count is lost, that only allows one more delivery.
     fn take_back(&mut self, OffsetSpan { offsets, count, .. }: OffsetSpan) {
         if count >= self.rules.delivery_limit {
             return self.give_up(

@@ -35,7 +35,7 @@ pub(super) struct SpanChange {
 /// What happens to a change if its write fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum IfUnwritten {
-    /// The worker gets an error and keeps its lock.
+    /// The consumer gets an error, and keeps its acquisition lock.
     HoldAgain { holder: LockHolder, until_ms: i64 },
     /// The change is retried with the next write.
     Repeat,
@@ -56,8 +56,8 @@ impl SharedQueue {
         }
     }
 
-    /// The next write, without its partition and its epochs. [`SharedQueue::end_write`] must follow. As in Kafka, it has
-    /// the start offset from before its changes.
+    /// Returns the next write request; the caller fills in the partition and the epochs, and must call [`SharedQueue::end_write`]
+    /// afterwards. As in Kafka, the request has the start offset from before the changes that it carries.
     pub fn begin_write(&mut self) -> Option<PartitionData> {
         if !self.wants_write() {
             return None;
@@ -102,8 +102,8 @@ impl SharedQueue {
         })
     }
 
-    /// The total of records that the group has given up on, to be stored with the write in flight. 0 if that write gives up on
-    /// none.
+    /// The total number of records that the group has given up on (rejected, at the delivery limit or expired), to be stored with
+    /// the write in flight. It is 0 if that write adds no such record.
     pub fn given_up_to_store(&self) -> u64 {
         let dying = self.writing.iter().flatten().filter(|change| change.cause.is_some());
         match dying.map(|change| length(&change.offsets)).sum() {
@@ -154,7 +154,7 @@ impl SharedQueue {
         self.unwritten.push(change);
     }
 
-    /// Queues a state for the next write that is already in effect in memory.
+    /// Queues a change for the next write. Unlike with `settle`, the change is already in effect in memory.
     pub(super) fn note(&mut self, offsets: Range<i64>, count: i16, state: i8) {
         let if_unwritten = IfUnwritten::RepeatNote;
         self.unwritten.push(SpanChange { offsets, count, state, cause: None, if_unwritten });

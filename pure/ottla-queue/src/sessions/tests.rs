@@ -23,7 +23,7 @@ fn epochs_count_up_and_rotate_the_partitions() {
     assert!(table.resume(&ann, -1, &[], &[]).unwrap().is_final);
 }
 
-/// KAFKA-19950.
+/// Regression test for KAFKA-19950.
 #[test]
 fn a_new_session_keeps_the_locks_and_outlasts_the_old_connection() {
     let (mut table, ann) = (ShareSessionTable::default(), key("ann"));

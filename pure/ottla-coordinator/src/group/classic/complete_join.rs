@@ -28,7 +28,8 @@ impl ClassicGroup {
             step.timers.cancel(&self.heartbeat_timer(&member_id));
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
-            // Only absent static members are left: wait until one joins or the last session ends.
+            // The only members left are static ones that have not rejoined. Wait until one of them joins, or until the last session
+            // ends.
             step.schedule(self.join_timer(), self.rebalance_timeout_ms());
             return;
         }

@@ -26,7 +26,7 @@ pub struct ClassicGroup {
     pub(crate) members: BTreeMap<Str, ClassicMember>,
     /// Instance id to member id.
     pub(crate) static_members: BTreeMap<Str, Str>,
-    /// Ids that were sent with MEMBER_ID_REQUIRED and not used yet.
+    /// The pending members: member ids that were sent to clients with MEMBER_ID_REQUIRED, and have not been used to join yet.
     pub(crate) pending_members: BTreeSet<Str>,
     /// Members of this generation that have not sent SyncGroup.
     pub(crate) pending_sync: BTreeSet<Str>,

@@ -22,7 +22,7 @@ pub(crate) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 /// From this version on the response can tell a restarted static leader to keep the assignment (KIP-814).
 pub(super) const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
-/// Limit for the protocols of one member. Clients have a few, and each is compared with all others.
+/// The maximum number of protocols of one member. Clients have a few, and each is compared with all others.
 const PROTOCOLS_MAX: usize = 100;
 
 /// One JoinGroup request.
@@ -115,7 +115,7 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
             }
             return;
         }
-        // A group without members can change its protocol.
+        // The consumer group (KIP-848) has no members, so a new classic member may replace it with a classic group.
         if request.member_id.is_empty() {
             draft.remove_group();
             draft.finish(groups, step);
@@ -129,8 +129,8 @@ pub(crate) fn join(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, j
         _ => !groups.live.contains_key(&request.group_id),
     };
     let is_new_instance = request.group_instance_id.is_some() && request.member_id.is_empty();
-    // Save the group for an undo only if this request may write a record: for a new group, or when a static member of a stable
-    // group is replaced.
+    // Keep a copy of the group, to restore it if the write fails, only if this request may write a record. That is the case for a
+    // new group, and when a static member of a stable group is replaced.
     let writes = |live: &ClassicGroup| is_new_instance && live.state == GroupState::Stable;
     if groups.live.get(&request.group_id).is_none_or(writes) {
         groups.save(&request.group_id);
@@ -178,7 +178,7 @@ impl ClassicGroup {
             self.join_unknown(step, join);
         } else if self.pending_members.contains(member_id) {
             if join.request.group_instance_id.is_some() {
-                // The id belongs to a dynamic member.
+                // The member id was handed out to a dynamic member, so a static member must not use it.
                 return join.fail(step, member_id, ErrorCode::UnknownMemberId);
             }
             self.add_member(step, join, member_id.detach());
@@ -232,9 +232,10 @@ impl ClassicGroup {
         match self.state {
             // An empty group has no members.
             GroupState::Empty => join.fail(step, member_id, ErrorCode::UnknownMemberId),
-            // The response to its earlier JoinGroup may have been lost.
+            // The member joins again without a change, perhaps because the response to its earlier JoinGroup was lost.
             GroupState::CompletingRebalance if unchanged => self.answer_current(step, join),
-            // A leader joins again to start a rebalance, for example because topics have changed.
+            // Only a follower gets the current generation again. A leader rejoins to start a rebalance, for example because topics
+            // have changed.
             GroupState::Stable if unchanged && !self.is_leader(member_id) => {
                 self.answer_current(step, join);
             }
@@ -291,8 +292,8 @@ impl ClassicGroup {
             is_new: true,
         });
         self.report(step, &member_id, MemberEventKind::Joined);
-        // A new member cannot send heartbeats before it knows its id, and a waiting request does not show whether its
-        // client still runs. So the wait has a limit.
+        // Limit how long a new member's JoinGroup may wait. The member cannot send heartbeats before it knows its id, so the
+        // coordinator cannot tell whether its client still runs.
         let timer = Timer::Heartbeat { group: self.group_id.clone(), member: member_id };
         step.schedule(timer, step.settings.new_member_join_timeout_ms);
         self.rebalance_or_complete_join(step);

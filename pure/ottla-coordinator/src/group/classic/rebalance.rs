@@ -21,7 +21,7 @@ impl ClassicGroup {
         step.report(&self.group_id, member_id, &client, kind);
     }
 
-    /// Starts a rebalance that no member has caused.
+    /// Starts a rebalance because the group needs a new assignment, and not because a member has joined, left or changed.
     pub(crate) fn rebalance_for_assignment(&mut self, step: &mut GroupStep) {
         let kind = MemberEventKind::AssignmentLost;
         step.report(&self.group_id, &Str::default(), &GroupClient::default(), kind);

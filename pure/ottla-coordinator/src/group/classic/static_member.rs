@@ -45,8 +45,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Writes the group's last record again with the current ids of its static members. The next assignment may be far
-    /// away, and a coordinator that loaded the former ids would fence the running members.
+    /// Rewrites the group's last record with the current member ids of its static members. The next rebalance may not come for a
+    /// long time, and a new coordinator that loaded the old ids would fence the running members.
     pub(crate) fn store_static_ids(&self, hard: &Hard, step: &mut GroupStep) {
         let Some(stored) = hard.classic_group(&self.group_id) else { return };
         let mut renamed = stored.clone();

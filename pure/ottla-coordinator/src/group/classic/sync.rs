@@ -99,7 +99,7 @@ impl ClassicGroup {
             let session_timeout_ms = member.session_timeout_ms;
             let response = self.sync_response(self.members[member_id].assignment.clone());
             step.complete(token, response);
-            // The session timer may have fired without effect while the request waited.
+            // Restart the member's session timer, because it may have fired without effect while the SyncGroup request was waiting.
             step.schedule(self.heartbeat_timer(member_id), session_timeout_ms);
         }
     }

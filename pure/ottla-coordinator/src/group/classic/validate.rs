@@ -46,7 +46,8 @@ impl ClassicGroup {
         self.validate_member(member_id, instance_id)?;
         self.validate_generation(generation)?;
         if self.state == GroupState::CompletingRebalance {
-            // The partition may already belong to another member.
+            // Reject the commit while the group waits for its new assignment, because the partition may already belong to another
+            // member.
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())

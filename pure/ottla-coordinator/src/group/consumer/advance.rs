@@ -13,10 +13,10 @@ use crate::group::event::MemberEventKind;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 
-/// The changes that a request may cause.
+/// How much of the group a request may update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Advance {
-    /// The group also picks up changes of its topics, and gets its next target assignment.
+    /// Besides the member's own changes, the group picks up changes of its topics, and gets its next target assignment.
     Group,
     /// Only the changes that the member itself needs. Used for a retry after the records of the group's changes could not be
     /// written.
@@ -30,13 +30,13 @@ pub(super) struct MemberUpdate<'a> {
     pub(super) member: &'a ConsumerMember,
     /// Partitions that the client says it has. `None` if the request does not say so.
     pub(super) reported: Option<&'a TopicPartitions>,
-    /// Limits the topics that regular expressions match.
+    /// The client's identity for ACL checks. Regular expressions match only the topics that it may describe.
     pub(super) requester: Option<&'a Requester>,
     pub(super) advance: Advance,
 }
 
 impl GroupDraft {
-    /// Returns the member's next state.
+    /// Applies the member's request to the group, and returns the member's new state.
     pub(super) fn advance(
         &mut self,
         groups: &mut LiveGroups,

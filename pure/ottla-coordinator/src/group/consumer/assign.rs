@@ -22,7 +22,7 @@ impl GroupDraft {
         interval_ms: i32,
     ) {
         let group = &self.group;
-        // The clock may have gone back.
+        // The elapsed time is negative if the wall clock was set back. The assignment interval then counts as over.
         let elapsed_ms = now.wall_ms.saturating_sub(group.assignment_time_ms);
         let is_early = (0..i64::from(interval_ms)).contains(&elapsed_ms);
         // The first members of an empty group get their partitions at once.

@@ -25,7 +25,7 @@ use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 use crate::timers::MemberWait;
 
-/// JoinGroup: the answer does not wait for other members.
+/// Handles JoinGroup. Unlike in a classic group, the response does not wait for other members.
 pub(crate) fn join(
     mut draft: GroupDraft,
     groups: &mut LiveGroups,
@@ -244,7 +244,7 @@ fn classic_member(
     if member.classic.is_some() { Ok(member) } else { Err(ErrorCode::UnknownMemberId) }
 }
 
-/// Extends the session of a known member, even if its change cannot be written.
+/// Extends the session of a known member. The extension stays in effect even if the request's records cannot be written.
 fn keep_alive(draft: &GroupDraft, step: &mut GroupStep, member_id: &Str) {
     if let Some(known) = draft.group.member(member_id) {
         extend_session(draft, step, known);
@@ -259,7 +259,7 @@ fn extend_session(draft: &GroupDraft, step: &mut GroupStep, member: &ConsumerMem
     }
 }
 
-/// The member has the rebalance timeout to join again.
+/// Starts the timer that removes the member unless it joins again within its rebalance timeout.
 fn expect_join(draft: &GroupDraft, step: &mut GroupStep, member: &ConsumerMember) {
     let timer = draft::timer(&draft.group_id, &member.member_id, MemberWait::Join);
     if step.timers.deadline_of(&timer).is_none() {

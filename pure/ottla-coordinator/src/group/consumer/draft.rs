@@ -30,7 +30,7 @@ pub(crate) struct GroupDraft {
     pub(super) group_id: Str,
     pub(super) group: Arc<ConsumerGroup>,
     pub(super) records: Vec<CoordinatorRecord>,
-    /// The group has used the classic protocol until now.
+    /// True if the group was a classic group before this change.
     pub(super) replaces_classic: bool,
 }
 
@@ -39,7 +39,7 @@ impl GroupDraft {
         Self { group_id, group, records: Vec::new(), replaces_classic: false }
     }
 
-    /// Opens a consumer group, if there is one with this id.
+    /// Starts a draft of the consumer group with this id. Returns `None` if there is no such group.
     pub(crate) fn open(hard: &Hard, group_id: &Str) -> Option<Self> {
         let (group_id, group) = hard.groups().get_key_value(group_id)?;
         Some(Self::new(group_id.clone(), Arc::clone(group.as_consumer()?)))
@@ -144,7 +144,8 @@ pub(super) fn forget_timers(step: &mut GroupStep, group: &Str, member: &Str) {
     }
 }
 
-/// A member has the rebalance timeout to give up its partitions. Members of the classic protocol have other limits.
+/// Starts the timer that removes a member unless it gives up its revoked partitions within its rebalance timeout, or cancels the
+/// timer if there are none. Members of the classic protocol have JoinGroup and SyncGroup timers instead.
 pub(super) fn limit_revocation(step: &mut GroupStep, group: &Str, member: &ConsumerMember) {
     let revokes = member.state == MemberState::UnrevokedPartitions && member.classic.is_none();
     if revokes && member.epoch != AWAY_EPOCH {

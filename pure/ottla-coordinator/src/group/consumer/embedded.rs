@@ -21,7 +21,7 @@ pub(super) fn subscription(metadata: &Bytes) -> Option<ConsumerProtocolSubscript
 /// have been created again with fewer partitions.
 pub(super) fn assignment(bytes: &Bytes, image: &MetadataImage) -> Option<TopicPartitions> {
     if bytes.is_empty() {
-        // The member waits for its first assignment.
+        // The assignment is empty, because the member has not received its first one yet.
         return Some(TopicPartitions::new());
     }
     let assignment: ConsumerProtocolAssignment = decode(bytes)?;

@@ -76,7 +76,7 @@ fn stay(
     let session_ms = times.session_timeout_ms;
     let stored = hard.consumer_group(&request.group_id);
     if stored.is_some_and(|group| group.member(&member_id).is_some()) {
-        // The member is alive, even if its change cannot be written.
+        // Extend the member's session even if the records of this heartbeat cannot be written, because the member is alive.
         draft::wait(step, &draft.group_id, &member_id, MemberWait::Session, session_ms);
         step.timers.keep_changes();
     }
@@ -111,7 +111,7 @@ fn stay(
     })
 }
 
-/// Starts the timers of all members of a group that was loaded.
+/// Starts the timers of all members of a group, after the coordinator has loaded the group from its log.
 pub(crate) fn expect_all(step: &mut GroupStep, group_id: &Str, group: &ConsumerGroup) {
     let own_ms = step.settings.own_session_timeouts_ms.get(group_id).copied();
     for member in group.members() {

@@ -63,7 +63,7 @@ pub struct ConsumerMember {
     /// Set if the member uses the classic protocol.
     pub classic: Option<ClassicSupport>,
     pub epoch: i32,
-    /// The member may still use this epoch, because the answer with the current one may have been lost.
+    /// The member's previous epoch. It may still use that epoch, because the response with the current one may have been lost.
     pub previous_epoch: i32,
     pub state: MemberState,
     pub assigned: OwnedPartitions,

@@ -123,8 +123,8 @@ fn upgrade(
     Ok(draft)
 }
 
-/// The partitions that the member may still have. A rebalance that starts over drops the assignments in memory, but a
-/// cooperative consumer keeps its partitions.
+/// The last assignment of a classic member, whose partitions it may still have. When a rebalance starts over, the assignment in
+/// memory is dropped, but a cooperative consumer keeps its partitions, so the stored assignment is used then.
 fn last_assignment<'a>(member: &'a ClassicMember, stored: Option<&'a GroupMetadata>) -> &'a Bytes {
     let dropped = if member.assignment.is_empty() { stored } else { None };
     let mut known = dropped.into_iter().flat_map(|stored| &stored.members);
@@ -209,7 +209,8 @@ pub(super) fn downgrade(
         draft::forget_timers(step, &draft.group_id, &member.member_id);
     }
     draft.remove_group();
-    // Partitions of members that left have no owner. A coordinator that loads this record must rebalance, too.
+    // The partitions of the members that left have no owner. Store the group without a leader, so that a coordinator that loads
+    // this record rebalances too.
     let metadata = GroupMetadata { leader: None, ..classic.to_metadata() };
     draft.add(group_metadata(&draft.group_id, &metadata));
     let group_id = draft.group_id.clone();
@@ -223,7 +224,8 @@ pub(super) fn downgrade(
 }
 
 impl GroupDraft {
-    /// Hands the records to the decision. If the group was a classic one, its members are told to join again.
+    /// Completes the draft: its records are added to those that the command writes. If the group was a classic group until now, its
+    /// waiting members are told to join again.
     pub(crate) fn finish(self, groups: &mut LiveGroups, step: &mut GroupStep) {
         if self.replaces_classic {
             groups.save(&self.group_id);

@@ -21,7 +21,7 @@ impl ConsumerGroup {
     ) -> Result<(), ErrorCode> {
         let asked = request.generation_id_or_member_epoch;
         if asked < 0 && self.is_empty() {
-            // A consumer without group management.
+            // The commit comes from a consumer that assigns its own partitions, and is not a member of the group.
             return Ok(());
         }
         if self.member(&request.member_id).is_none() && planted(Plant::RemovedMemberCommits) {
@@ -45,7 +45,7 @@ impl ConsumerGroup {
 
     pub(crate) fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
         let Some(member_id) = &request.member_id else {
-            // An administrator, or a client of an earlier version.
+            // The request names no member, so it comes from an admin client or uses an older version of OffsetFetch.
             return if request.member_epoch < 0 { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
         };
         let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;

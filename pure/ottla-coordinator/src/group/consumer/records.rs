@@ -230,7 +230,8 @@ fn current_assignment(
     let state = MemberState::from_code(value.state).ok_or_else(unknown)?;
     let owned = |topics: Vec<current::TopicPartitions>| {
         let topics = topics.into_iter().map(|topic| {
-            // Kafka before 4.4 writes no epochs. The member's own epoch is the latest possible one.
+            // Kafka before 4.4 does not store the epoch in which each partition was assigned. Use the member epoch then, which is
+            // the latest possible one.
             let epochs = topic.assignment_epochs.unwrap_or_default().into_iter();
             let epochs = epochs.chain(std::iter::repeat(value.member_epoch));
             (topic.topic_id, topic.partitions.into_iter().zip(epochs).collect())
@@ -389,7 +390,7 @@ fn pattern_key(
     pair(&ConsumerGroupRegularExpressionKey { group_id, regular_expression }, value)
 }
 
-/// All values of consumer groups have version 0.
+/// Encodes a key and its value as a record. All values of consumer groups have version 0.
 fn pair<K: Record, V: Record>(key: &K, value: Option<&V>) -> CoordinatorRecord {
     CoordinatorRecord { key: encode(K::KEY, key, 0), value: value.map(|value| encode(0, value, 0)) }
 }

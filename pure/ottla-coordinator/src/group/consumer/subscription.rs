@@ -1,4 +1,5 @@
-//! Topics of a group, and its epoch, which grows when they change.
+//! Tracks the topics that a consumer group is subscribed to, by name or by regular expression, and bumps the group epoch when they
+//! change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Checks of heartbeats, with Kafka's codes and texts.
+//! Validates ConsumerGroupHeartbeat requests, with Kafka's error codes and messages.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
@@ -10,7 +10,7 @@ use crate::assignor::ServerAssignor;
 /// From this version on a member chooses its own id, also for its first request (KIP-1082).
 const OWN_ID_VERSION: i16 = 1;
 
-/// Checks the request by itself. `offered` are the assignors of this broker.
+/// Checks the fields of the request, without looking at the group. `offered` lists the assignors that this broker has enabled.
 pub(super) fn check_request(
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,

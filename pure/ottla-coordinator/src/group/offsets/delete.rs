@@ -36,7 +36,7 @@ pub(crate) fn delete(
         return failed(ErrorCode::GroupIdNotFound);
     };
     if group.state() != GroupState::Empty && !group.uses_consumer_protocol() {
-        // The topics that its members are subscribed to are unknown.
+        // The group has members, and the topics that they are subscribed to are unknown, so no offset can be deleted safely.
         return failed(ErrorCode::NonEmptyGroup);
     }
     delete_unsubscribed(|topic| group.is_subscribed_to(topic), hard, step, request)
@@ -102,7 +102,7 @@ pub(crate) fn topics_deleted(hard: &Hard, step: &mut GroupStep, topics: &[(Str, 
     let deleted: BTreeSet<(&str, Uuid)> =
         topics.iter().map(|(name, topic_id)| (name.as_str(), *topic_id)).collect();
     let names: BTreeSet<&Str> = topics.iter().map(|(name, _)| name).collect();
-    // Whether all offsets of a partition belong to deleted topics.
+    // For each group, topic and partition: whether all of its offsets, committed or in open transactions, belong to deleted topics.
     let mut partitions: BTreeMap<(&Str, &Str, i32), bool> = BTreeMap::new();
     let stores = std::iter::once(hard.offsets().committed()).chain(hard.offsets().pending());
     for (group, offsets) in stores.flat_map(|store| store.iter()) {

@@ -109,7 +109,7 @@ fn retention(group: &ClassicGroup) -> Retention {
         return Retention::Since(i64::MIN);
     }
     match group.state() {
-        // The time when the group lost its last member. A group that never had one may have no such time.
+        // The retention starts when the group lost its last member. A group that never had a member may have no such time.
         GroupState::Empty => Retention::Since(group.state_timestamp_ms.unwrap_or(i64::MIN)),
         GroupState::Stable if group.subscribed_topics.is_some() => Retention::Since(i64::MIN),
         _ => Retention::Paused,

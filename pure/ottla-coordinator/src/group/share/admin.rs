@@ -85,7 +85,8 @@ pub(crate) fn delete(
         return Err(ErrorCode::NonEmptyGroup);
     }
     if !draft.group.topics.names.is_empty() {
-        // A member has joined and left since the state was deleted, so the group has state again. The client retries.
+        // A member has joined and left since the group's state was deleted at the share coordinators, so the group has state there
+        // again. The client retries the deletion.
         return Err(ErrorCode::CoordinatorLoadInProgress);
     }
     groups.share_jobs.set(id, None);
@@ -138,7 +139,8 @@ impl ShareDraft {
         self.prepare(step, image, starts)
     }
 
-    /// Records the topics as deleting, and returns their partitions.
+    /// Marks the topics as being deleted in the group's record, and returns their partitions, whose state the share coordinators
+    /// must delete.
     fn delete_offsets(
         &mut self,
         step: &mut GroupStep,

@@ -1,4 +1,6 @@
-//! Commands for one share group, and their replies.
+//! Commands for one share group, and their replies. The state of a partition is what the share coordinator stores for the group:
+//! its start offset and the delivery state of its records. A job (`StateJob`) initializes or deletes such state at the share
+//! coordinators.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +20,10 @@ pub type StartOffsets = BTreeMap<Uuid, BTreeMap<i32, i64>>;
 pub enum ShareGroupCommand {
     Heartbeat(Box<ShareHeartbeat>),
     Describe,
-    /// Asks for the partitions that have state.
+    /// Asks for the partitions for which the group has state at the share coordinators.
     Partitions,
-    /// Gives partitions of an empty group new start offsets. Creates a missing group. The partitions exist.
+    /// Sets new start offsets for partitions of an empty group, and creates the group if it is missing. The caller has checked that
+    /// the partitions exist.
     AlterOffsets(StartOffsets),
     /// Deletes the state that an empty group has for these topics, or for all.
     DeleteOffsets(Option<BTreeSet<Uuid>>),
@@ -28,14 +31,15 @@ pub enum ShareGroupCommand {
     Finish(RequestToken, StateJobOutcome),
 }
 
-/// A heartbeat, with everything that it needs from outside.
+/// A ShareGroupHeartbeat request, together with the context that the coordinator needs to handle it.
 #[derive(Debug, Clone)]
 pub struct ShareHeartbeat {
     pub client_id: Str,
     /// In Java's format: `/127.0.0.1`.
     pub client_host: Str,
     pub times: ConsumerGroupTimes,
-    /// The member's topics start at their first record if they are new to the group.
+    /// If true, those of the member's topics that are new to the group start at their first record, whatever
+    /// `share.auto.offset.reset` says.
     pub starts_at_beginning: bool,
     pub request: ShareGroupHeartbeatRequest,
 }
@@ -67,6 +71,7 @@ pub struct StateJobOutcome {
     pub deleted: BTreeSet<Uuid>,
     pub initialized: TopicPartitions,
     pub is_complete: bool,
-    /// The state epoch that fenced the job. That state was left over from a deleted group of the same name.
+    /// Set if a share coordinator has rejected the job because it has a state with this higher state epoch. That state was left
+    /// over from a deleted group of the same name.
     pub fenced_by: Option<i32>,
 }

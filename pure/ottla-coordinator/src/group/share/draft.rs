@@ -1,4 +1,5 @@
-//! A share group during one command: each change becomes a record, and is seen by the rest of the command.
+//! `ShareDraft`: a working copy of a share group while one command is handled. Each change produces a record, and is visible to the
+//! rest of the command. A partition has state if the share coordinator stores a start offset for it in this group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,7 +56,8 @@ impl ShareDraft {
         Arc::make_mut(&mut self.group).apply(change);
     }
 
-    /// Changes the topics that have state. Writes a record only if they differ.
+    /// Changes the group's list of topics that have state at the share coordinators. Writes a record only if the list really
+    /// changes.
     pub(super) fn change_topics(
         &mut self,
         step: &mut GroupStep,
@@ -108,7 +110,7 @@ impl ShareDraft {
         hash as i64
     }
 
-    /// Computes the targets for the group's epoch, from the partitions that have state.
+    /// Computes the target assignment for the current group epoch. Only partitions whose state is initialized are assigned.
     pub(super) fn assign(&mut self, step: &mut GroupStep, image: &MetadataImage) {
         let group = Arc::clone(&self.group);
         let candidates = group.members.iter().map(|(id, member)| Candidate {

@@ -10,7 +10,7 @@ use crate::assignor::TopicPartitions;
 /// Epoch of a group before its first member, as in Kafka 4.4.
 pub(super) const NEW_GROUP_EPOCH: i32 = 1;
 
-/// A copy shares the members, targets and topics, so a change of one member is cheap.
+/// A share group. A clone shares the members, target assignments and topics with the original, so a change of one member is cheap.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ShareGroup {
     pub epoch: i32,

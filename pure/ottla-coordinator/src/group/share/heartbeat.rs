@@ -24,7 +24,7 @@ use crate::timers::Timer;
 const LEAVE_EPOCH: i32 = -1;
 /// Limit for the length of a member id. Clients use a UUID.
 const MEMBER_ID_CHARS_MAX: usize = 36;
-/// Shortest heartbeat interval of a member that waits for the state of its partitions.
+/// The minimum heartbeat interval of a member that waits for the share coordinators to initialize the state of its partitions.
 const FAST_HEARTBEAT_MS: i64 = 5;
 
 pub(super) fn heartbeat(
@@ -48,7 +48,8 @@ pub(super) fn heartbeat(
     }
     expect(step, &draft.id, &member_id, beat.times.session_timeout_ms);
     if before.is_some() {
-        // The member is alive, even if its change cannot be written.
+        // Keep the extension of the member's session even if the records of this heartbeat cannot be written, because the member is
+        // alive.
         step.timers.keep_changes();
     }
     if before.is_none() && planted(Plant::ShareInitializedAgain) {
@@ -80,7 +81,7 @@ pub(super) fn heartbeat(
     Ok((ShareGroupAnswer::Heartbeat(response), job))
 }
 
-/// Starts the sessions of all members of a group that was loaded.
+/// Starts the sessions of all members of a group, after the coordinator has loaded the group from its log.
 pub(crate) fn expect_all(step: &mut GroupStep, group_id: &Str, group: &ShareGroup) {
     let settings = &step.settings.share;
     let session_ms = settings
@@ -133,8 +134,8 @@ impl ShareDraft {
         if is_changed {
             self.begin_epoch_after(step, image, self.group.epoch);
         }
-        // A change of members or topics is assigned at once. Only the partitions of members that have left wait for the assignment
-        // interval.
+        // If the subscriptions or the topics have changed, compute the assignment at once. If members have only left, the new
+        // assignment waits for the assignment interval.
         let pause_ms = step.now.wall_ms.saturating_sub(self.group.assignment_time_ms);
         let is_due = !(0..i64::from(beat.times.assignment_interval_ms)).contains(&pause_ms);
         if is_changed || is_due && self.group.assignment_epoch != self.group.epoch {

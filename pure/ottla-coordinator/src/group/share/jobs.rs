@@ -20,11 +20,11 @@ use crate::now::Now;
 /// Pause before a heartbeat repeats a job that has failed.
 const FAILED_PAUSE_MS: i64 = 1_000;
 
-/// The jobs that are under way or have just failed, by group. They are not replicated.
+/// The jobs of each group that are running or have just failed. They are kept only in memory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ShareJobs {
     begun: BTreeMap<Str, BegunJob>,
-    /// The entries as they were before the current command, for an undo.
+    /// The entries as they were before the current command, so that they can be restored if its records cannot be written.
     pub(crate) saved: SavedJobs,
 }
 
@@ -86,7 +86,8 @@ impl ShareJobs {
         Some(StateJob { state_epoch: draft.group.epoch, delete, initialize })
     }
 
-    /// Ends a job. Returns false if a later job has replaced it, because the later job may still overwrite its results.
+    /// Ends a job. Returns false if a later job has replaced it; its results must then be ignored, because the later job may still
+    /// overwrite them.
     pub(super) fn end(
         &mut self,
         group: &Str,
@@ -176,7 +177,7 @@ impl ShareDraft {
     }
 }
 
-/// All partitions of those topics that exist.
+/// All partitions of the given topics. Topics that do not exist are skipped.
 pub(super) fn all_partitions<'a>(
     image: &MetadataImage,
     topics: impl Iterator<Item = &'a Uuid>,

@@ -178,7 +178,8 @@ fn target_value(target: &TopicPartitions) -> Bytes {
     encode(0, &value, 0)
 }
 
-/// The state of a member is always 0: stable.
+/// Encodes a member's current assignment. The member state in the record is always 0 (stable), because share groups never revoke
+/// partitions.
 fn current_value(current: &ShareAssignment) -> Bytes {
     let topics = current.partitions.iter().map(|(topic_id, partitions)| CurrentTopic {
         topic_id: *topic_id,

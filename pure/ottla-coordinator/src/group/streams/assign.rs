@@ -1,5 +1,5 @@
-//! The epoch of a group and its target assignment. There is one target for each epoch, and at most one in an assignment
-//! interval.
+//! Bumps the epoch of a streams group, and computes its target assignment. Each epoch has at most one target assignment, and at
+//! most one is computed per assignment interval.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ impl StreamsDraft {
         if self.group.metadata.epoch <= self.group.assignment_epoch {
             return None;
         }
-        // The clock may have gone back.
+        // The elapsed time is negative if the wall clock was set back. The assignment interval then counts as over.
         let elapsed_ms = step.now.wall_ms.saturating_sub(self.group.assignment_time_ms);
         // If the group has no target assignment, `assignment_time_ms` is when it became empty, and the interval does not apply.
         if (0..i64::from(interval_ms)).contains(&elapsed_ms) && !self.group.targets.is_empty() {

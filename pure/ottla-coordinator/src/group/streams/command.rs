@@ -18,7 +18,7 @@ pub enum StreamsCommand {
     Describe(Str),
 }
 
-/// A heartbeat, with everything that it needs from outside.
+/// A StreamsGroupHeartbeat request, together with the context that the coordinator needs to handle it.
 #[derive(Debug, Clone)]
 pub struct StreamsHeartbeat {
     pub version: i16,
@@ -42,7 +42,7 @@ pub struct StreamsOptions {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum StreamsReply {
-    /// The answer, and the internal topics that the caller must create.
+    /// The heartbeat response, and the internal topics that the caller must create.
     Heartbeat(Box<StreamsGroupHeartbeatResponse>, Vec<CreatableTopic>),
     Describe(Box<DescribedGroup>),
 }

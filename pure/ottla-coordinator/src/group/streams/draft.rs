@@ -114,7 +114,8 @@ impl StreamsDraft {
         Timer::FirstTasks { group: self.group_id.clone() }
     }
 
-    /// Hands the records to the decision, and keeps the changes in memory.
+    /// Completes the draft: its records are added to those that the command writes, and its in-memory state replaces that of the
+    /// group.
     pub(super) fn finish(self, groups: &mut LiveGroups, step: &mut GroupStep) {
         if self.replaces_classic {
             groups.save(&self.group_id);

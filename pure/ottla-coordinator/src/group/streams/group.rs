@@ -19,7 +19,7 @@ pub(super) const NEW_GROUP_EPOCH: i32 = 1;
 /// members hold. Clones share memory.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StreamsGroup {
-    /// The group epoch, and the topics and settings that it stands for.
+    /// The group epoch, with the hash of the topics and the settings that applied when the epoch began.
     pub(super) metadata: StreamsGroupMetadataValue,
     /// Group epoch for which the target assignment was computed.
     pub(super) assignment_epoch: i32,
@@ -32,7 +32,7 @@ pub struct StreamsGroup {
     instances: SharedMap<(Str, Str), ()>,
     /// Number of members that have a task as active. It is 1, except while a log is being replayed.
     actives: SharedMap<TaskKey, u32>,
-    /// How often the members of a process hold a task, in any role.
+    /// For each task and process, the number of times that members of the process hold the task, in any role.
     copies: SharedMap<(TaskKey, Str), u32>,
 }
 

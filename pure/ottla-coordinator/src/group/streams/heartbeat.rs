@@ -35,7 +35,7 @@ const CLIENT_TAGS_VERSION: i16 = 1;
 
 type HeartbeatOutcome = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
 
-/// Returns the answer, and the internal topics that are missing.
+/// Handles the heartbeat. Returns the response, and the internal topics that are missing.
 pub(super) fn heartbeat(
     groups: &mut LiveGroups,
     hard: &Hard,
@@ -82,7 +82,8 @@ fn stay(
     let stored = hard.streams_group(&request.group_id);
     step.schedule(draft.timer(member_id, MemberWait::Session), options.session_timeout_ms);
     if stored.is_some_and(|group| group.members.contains_key(member_id)) {
-        // The member is alive, even if its change cannot be written.
+        // Keep the extension of the member's session even if the records of this heartbeat cannot be written, because the member is
+        // alive.
         step.timers.keep_changes();
     }
     let is_first = stored.is_none_or(|group| group.is_empty());
@@ -104,7 +105,7 @@ fn stay(
     Ok((response, layout.missing.clone()))
 }
 
-/// Starts the timers of all members of a group that was loaded.
+/// Starts the timers of all members of a group, after the coordinator has loaded the group from its log.
 pub(crate) fn expect_all(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, id: &Str) {
     let Ok(mut draft) = StreamsDraft::open(groups, hard, id) else { return };
     let settings = &step.settings.streams;
@@ -175,7 +176,7 @@ impl StreamsDraft {
         member
     }
 
-    /// A member has its rebalance timeout to give up tasks.
+    /// Starts the timer that removes a member unless it gives up its revoked tasks within its rebalance timeout.
     pub(super) fn limit_revocation(&self, step: &mut GroupStep, member: &StreamsMember) {
         let timer = self.timer(&member.member_id, MemberWait::Revocation);
         let progress = &member.progress;

@@ -16,7 +16,7 @@ const MISSING_SOURCE_TOPICS: i8 = 1;
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 pub const MISSING_INTERNAL_TOPICS: i8 = 3;
 
-/// The most topics that a status lists by name. The rest are only counted.
+/// The maximum number of topics that a status lists by name. The rest are only counted.
 const NAMED_MAX: usize = 3;
 
 #[derive(Debug, Clone, PartialEq, Default)]

@@ -24,7 +24,7 @@ pub(super) fn leave(
     if request.member_epoch == AWAY_EPOCH {
         let mut away = StreamsMember::clone(&member);
         (away.progress.epoch, away.progress.revoking) = (AWAY_EPOCH, HeldTasks::new());
-        // The member that rejoins with this instance id starts at epoch 0.
+        // Reset the tasks' assignment epochs, because the member that rejoins with this instance id starts at epoch 0.
         away.progress.assigned.values_mut().for_each(|held| held.since = 0);
         draft.put(StreamsRecord::current(&away.member_id, &away.progress));
         draft.limit_revocation(step, &away);

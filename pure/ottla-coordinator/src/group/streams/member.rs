@@ -22,7 +22,7 @@ pub(super) struct StreamsMember {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct TaskProgress {
     pub(super) epoch: i32,
-    /// The member may still use this epoch, because the answer with the current one may have been lost.
+    /// The member's previous epoch. It may still use that epoch, because the response with the current one may have been lost.
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
     pub(super) assigned: HeldTasks,

@@ -14,10 +14,11 @@ use super::task::{TASKS_MAX, TaskKey};
 use super::topology::AppTopology;
 use crate::group::consumer::GroupRefusal;
 
-/// Clones share memory.
+/// The in-memory state of one streams group. Clones share their memory, so a copy is cheap.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StreamsMemory {
-    /// The last layout, with the metadata offset at which it was checked. A group never changes its topology.
+    /// The last layout (the numbers of tasks and of internal topics' partitions), with the metadata offset at which it was checked
+    /// against the topics. It stays valid until they change, because a group never changes its topology.
     layout: Option<(i64, Arc<TaskLayout>)>,
     pub(super) offsets: SharedMap<Str, ReportedOffsets>,
     /// Version of the members' endpoints. A member that sends a different value gets the endpoints of all members.

@@ -21,7 +21,7 @@ impl StreamsGroup {
     ) -> Result<(), ErrorCode> {
         let asked = request.generation_id_or_member_epoch;
         if asked < 0 && self.is_empty() {
-            // An administrator, or a consumer without group management.
+            // The commit comes from an admin client, or from a consumer that assigns its own partitions.
             return Ok(());
         }
         let member = self.members.get(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
@@ -43,7 +43,7 @@ impl StreamsGroup {
 
     pub(crate) fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
         let Some(member_id) = &request.member_id else {
-            // An administrator, or a client of an earlier version.
+            // The request names no member, so it comes from an admin client or uses an older version of OffsetFetch.
             return if request.member_epoch < 0 { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
         };
         let member = self.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)?;

@@ -26,7 +26,7 @@ pub(super) fn next(
     let target = group.targets.get(&member.member_id).map_or(&none, |target| target);
     let (mut assigned, revoking) = give_up(&now.assigned, target);
     let (state, epoch, revoking) = if !revoking.is_empty() && has_any(&revoking) {
-        // A static member that has come back must not keep epoch 0, which means a join.
+        // A static member that has rejoined must not keep epoch 0, because a heartbeat with that epoch means a new join.
         (MemberState::UnrevokedPartitions, epoch.max(1), revoking)
     } else {
         let mut state = MemberState::Stable;

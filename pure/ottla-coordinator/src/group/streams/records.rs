@@ -25,7 +25,7 @@ use crate::record::{CoordinatorRecord, GroupRecordError};
 /// A record of a group; those of a member have its id. Without a value it is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub enum StreamsRecord {
-    /// Its tombstone removes the group.
+    /// The group's epoch and settings. The tombstone of this record removes the group.
     Metadata(Option<MetadataValue>),
     Topology(Option<TopologyValue>),
     AssignmentEpoch(Option<AssignmentEpochValue>),
@@ -160,7 +160,8 @@ pub(super) fn progress_of(value: &CurrentValue) -> TaskProgress {
         let mut tasks = HeldTasks::new();
         for (list, role) in lists.into_iter().zip(TaskRole::ALL).rev() {
             for ids in list {
-                // Kafka before 4.2 writes no epochs. The member's own epoch is the latest possible one.
+                // Kafka before 4.2 does not store the epoch in which each task was assigned. Use the member epoch then, which is
+                // the latest possible one.
                 let epochs = ids.assignment_epochs.iter().flatten().copied();
                 let epochs = epochs.chain(std::iter::repeat(value.member_epoch));
                 let id = ids.subtopology_id.detach();
@@ -209,7 +210,7 @@ fn read<V: Message>(value: Option<&Bytes>) -> Result<Option<V>, GroupRecordError
     value.map(|value| decode_value(V::NAME, &Bytes::copy_from_slice(value))).transpose()
 }
 
-/// All values of streams groups have version 0.
+/// Encodes a key and its value as a record. All values of streams groups have version 0.
 fn pair<K: Record, V: Record>(key: &K, value: Option<&V>) -> CoordinatorRecord {
     CoordinatorRecord { key: encode(K::KEY, key, 0), value: value.map(|value| encode(0, value, 0)) }
 }

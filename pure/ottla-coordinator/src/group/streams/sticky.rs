@@ -1,5 +1,6 @@
-//! The assignor `sticky`. The numbers of active tasks of any two members differ by at most one. Within that, a task goes
-//! where its state is. A process never has two copies of a task.
+//! The `sticky` assignor of streams groups. The numbers of active tasks of any two members differ by at most one. Within that
+//! limit, a task goes to a member that already has its state. A process never gets the same task twice, whether as active or as
+//! standby.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

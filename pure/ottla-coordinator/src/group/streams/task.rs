@@ -14,7 +14,7 @@ pub(super) type TaskRoles = BTreeMap<TaskKey, TaskRole>;
 /// The tasks that a client says it has.
 pub(super) type ReportedTasks = BTreeSet<(TaskKey, TaskRole)>;
 
-/// Limit for the tasks of a group. One decision assigns them all.
+/// The maximum number of tasks of a group, because all of them are assigned in one step of the coordinator.
 pub(super) const TASKS_MAX: usize = 100_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,4 +1,4 @@
-//! Checks of heartbeats, with Kafka's codes and texts.
+//! Validates StreamsGroupHeartbeat requests, with Kafka's error codes and messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +18,11 @@ const TOPICS_MAX: usize = 20_000;
 /// Limit for the length of a subtopology id, because every comparison of tasks compares these ids. Kafka Streams uses short
 /// numbers.
 const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
-/// Limit for the tasks in a request. It is above `TASKS_MAX`, because a member may still have tasks of topics that were recreated.
+/// The maximum number of tasks in a request. It is above `TASKS_MAX`, because a member may still have tasks of topics that were
+/// recreated.
 const REPORTED_TASKS_MAX: usize = 2 * TASKS_MAX;
 
-/// Checks the request by itself.
+/// Checks the fields of the request, without looking at the group.
 pub(super) fn check_request(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupRefusal> {
     if let Some(topology) = &request.topology {
         check_names(topology)?;
@@ -194,7 +195,7 @@ pub(super) fn check_epoch(
     reported: Option<&ReportedTasks>,
 ) -> Result<(), GroupRefusal> {
     let known = progress.epoch;
-    // A task that became active with the missed answer was a standby until then.
+    // The member may still report a task as a standby that has become active in the response that it missed.
     let has_only_its_own = |tasks: &ReportedTasks| {
         tasks
             .iter()

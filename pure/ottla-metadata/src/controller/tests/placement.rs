@@ -199,7 +199,8 @@ fn a_decommissioned_broker_takes_no_replicas() {
     assert_eq!(super::reassign::reassign(&mut world, Some(&[1, 0])), ErrorCode::None);
     world.topic("recommissioned", 12);
     assert!(holds(&world, "recommissioned"));
-    // A node that has left stays closed if it comes back with its disks. An empty one with its id is open.
+    // A decommissioned node that comes back with its disks still gets no replicas. A new node with empty disks and the same id does
+    // get them.
     set(&mut world, Some("*"));
     for (previous_broker_epoch, is_closed) in [(world.epoch_of(0), true), (-1, false)] {
         let unregister = UnregisterBrokerRequest { broker_id: 0, ..Default::default() };

@@ -1,4 +1,4 @@
-//! Heartbeats: when brokers are fenced, the answers they get, and the controlled shutdown.
+//! Heartbeats: when brokers are fenced, the responses they get, and the controlled shutdown.
 
 use super::*;
 use crate::controller::heartbeat::{BrokerPhase, HeartbeatFacts};
@@ -175,7 +175,7 @@ fn a_broker_that_leads_nothing_may_stop_at_once() {
     assert_eq!(world.led("t"), (0, vec![0], 0));
 }
 
-/// Only its next registration ends the shutdown.
+/// A broker that was told to shut down stays fenced until it registers again.
 #[test]
 fn a_broker_that_may_stop_stays_fenced() {
     let mut world = World::cluster(2);

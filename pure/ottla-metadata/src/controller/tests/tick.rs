@@ -40,7 +40,7 @@ fn each_tick_has_a_limit_of_elections() {
     assert_eq!(led, [1_000, 2_000, 2_500]);
 }
 
-/// Only for topics with that setting, and only at the interval.
+/// Unclean elections run only for topics with `unclean.leader.election.enable`, and only at the configured interval.
 #[test]
 fn unclean_elections_run_for_topics_that_allow_them() {
     let unclean = [("unclean.leader.election.enable", "true")];

@@ -229,8 +229,8 @@ fn turning_on_eligible_leader_replicas() {
     assert_eq!(world.partition("u", 0).eligible_leader_replicas, [0; 0]);
 }
 
-/// Goal: a replica is not eligible because of a list from before the feature was off. A partition without a leader has
-/// committed nothing since, so it keeps its list.
+/// Goal: when eligible leader replicas are disabled and enabled again, the old lists of them are cleared. A partition without a
+/// leader has committed nothing meanwhile, so it keeps its list.
 #[test]
 fn turning_eligible_leader_replicas_on_again_clears_the_lists_of_leaders() {
     let mut world = World::cluster_with(3, 1);

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use ottla_protocol::acl::WILDCARD;
 
-/// The clients that an ACL applies to. The index relies on the order: patterns for many addresses come first.
+/// The client addresses that an ACL applies to. The ACL index relies on the order of the variants: patterns for many addresses come
+/// first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HostPattern {
     All,
@@ -35,7 +36,7 @@ impl HostPattern {
         }
     }
 
-    /// An IPv4 address of `client` must not be mapped into IPv6.
+    /// Whether the pattern matches the client's address. The caller must pass an IPv4 address as such, and not mapped into IPv6.
     pub(super) fn matches(self, client: IpAddr) -> bool {
         match (self, client) {
             (HostPattern::All, _) => true,

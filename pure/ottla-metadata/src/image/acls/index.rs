@@ -98,7 +98,8 @@ impl AclIndex {
         self.change(acl, |rules| rules.retain(|rule| rule.id != id));
     }
 
-    /// Changes the rules of a pattern and a principal. Leaves no empty entry: it would count as a resource with ACLs.
+    /// Changes the rules that are stored for the ACL's resource pattern and principal. An entry that becomes empty is removed,
+    /// because it would count as a resource with ACLs.
     fn change(&mut self, acl: &Acl, change: impl FnOnce(&mut Vec<AclRule>)) {
         let Some((is_prefix, at, name)) = place_of(acl) else { return };
         let names = if is_prefix { &mut self.prefixed[at] } else { &mut self.literal[at] };
@@ -172,7 +173,8 @@ pub(super) fn decides(
     }
 }
 
-/// Whether an ACL is for a prefix, the index of its resource type, and its key. `None` if a code is unknown.
+/// The position of an ACL in the index: whether its name is a prefix, the index of its resource type, and the name. The wildcard
+/// counts as the empty prefix. `None` if the ACL has an unknown resource type or pattern type.
 fn place_of(acl: &Acl) -> Option<(bool, usize, &[u8])> {
     let at = AclResourceType::from_code(acl.resource_type)? as usize;
     let is_prefix = AclPatternType::from_code(acl.pattern_type)? == AclPatternType::Prefixed;
@@ -182,7 +184,8 @@ fn place_of(acl: &Acl) -> Option<(bool, usize, &[u8])> {
     Some((is_prefix, at, acl.resource_name.as_bytes()))
 }
 
-/// The operations that one of the patterns allows and none denies. `None` without patterns.
+/// The operations, as bits, that the ACLs of some pattern in `patterns` allow to the client and that none denies. `None` if
+/// `patterns` is empty.
 fn granted<'a>(
     patterns: impl IntoIterator<Item = &'a Arc<RulesByPrincipal>>,
     subject: AclSubject<'_>,

@@ -72,7 +72,8 @@ fn scattered_jobs_come_on_time_and_each_batch_is_read_once_in_ten_seconds() {
             bench.pass(10);
             let [(offset, last, 1)] = bench.fetch(ANN, 9)[..] else { panic!("one job is due") };
             assert_eq!((due_ms(offset), last), (bench.now_ms, offset));
-            // A record that a consumer holds is in no excerpt that is cached meanwhile, so release some records to test that.
+            // A record that a consumer has acquired is left out of the batches that are cached meanwhile. Release some records, to
+            // test that they are still delivered again.
             if offset % 500 == 0 {
                 bench.ack(ANN, offset, offset, RELEASE);
                 assert_eq!(bench.fetch(ANN, 9), [(offset, offset, 2)]);
@@ -263,7 +264,7 @@ fn letters(
     letters
 }
 
-/// KAFKA-20771, KAFKA-20723.
+/// Regression test for KAFKA-20771, KAFKA-20723.
 #[test]
 fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
     let mut bench = TestQueue::new(QueueRules::default());

@@ -94,7 +94,7 @@ fn a_renewed_lock_begins_again_and_writes_nothing() {
     assert_eq!(bench.begin_ack(ANN, 1, 1, RENEW), Err(ErrorCode::InvalidRecordState));
 }
 
-/// KAFKA-18084.
+/// Regression test for KAFKA-18084.
 #[test]
 fn changes_during_a_write_share_the_next_one_and_nobody_gets_their_records() {
     let mut bench = plain(&[3]);
@@ -110,7 +110,7 @@ fn changes_during_a_write_share_the_next_one_and_nobody_gets_their_records() {
     assert_eq!(bench.fetch(BOB, 3), [(0, 0, 2)]);
 }
 
-/// KAFKA-19476.
+/// Regression test for KAFKA-19476.
 #[test]
 fn a_lock_that_ends_during_a_failed_write_meets_the_limit() {
     let mut bench = plain(&[1]);
@@ -124,7 +124,7 @@ fn a_lock_that_ends_during_a_failed_write_meets_the_limit() {
     assert_eq!(bench.store(), (0, 1, vec![(0, 0, 4, 5)]));
 }
 
-/// KAFKA-19632, KAFKA-19954, KAFKA-18494.
+/// Regression test for KAFKA-19632, KAFKA-19954, KAFKA-18494.
 #[test]
 fn restored_ranges_may_lie_within_a_batch_and_leave_gaps() {
     let mut bench = plain(&[10]);
@@ -133,7 +133,7 @@ fn restored_ranges_may_lie_within_a_batch_and_leave_gaps() {
     assert_eq!(bench.fetch(BOB, 100), []);
 }
 
-/// KAFKA-19808, KAFKA-19823, KAFKA-18936.
+/// Regression test for KAFKA-19808, KAFKA-19823, KAFKA-18936.
 #[test]
 fn a_tiny_answer_has_one_batch_and_locks_no_more() {
     let mut bench = TestQueue::of(QueueRules { locks_max: 100, ..Default::default() }, &[50; 3]);
@@ -143,7 +143,7 @@ fn a_tiny_answer_has_one_batch_and_locks_no_more() {
     assert_eq!(bench.fetch(ANN, 100), [(0, 49, 2)]);
 }
 
-/// KAFKA-19859.
+/// Regression test for KAFKA-19859.
 #[test]
 fn the_start_follows_the_log_start_and_never_falls() {
     let mut bench = plain(&[5, 5]);
@@ -167,7 +167,7 @@ fn a_start_that_the_log_start_has_moved_is_stored() {
     assert_eq!(bench.queue.begin_write().map(|write| write.start_offset), Some(5));
 }
 
-/// KAFKA-19972, KAFKA-19953.
+/// Regression test for KAFKA-19972, KAFKA-19953.
 #[test]
 fn a_record_that_kills_its_workers_reaches_the_limit() {
     let mut bench = plain(&[1, 1, 1]);
@@ -198,7 +198,7 @@ fn aborted_and_compacted_batches_are_finished_unseen() {
     assert_eq!(bench.store(), (2, 2, vec![(4, 5, 4, 0)]));
 }
 
-/// KAFKA-20672.
+/// Regression test for KAFKA-20672.
 #[test]
 fn a_dead_record_holds_the_start_until_its_letter_is_written() {
     let mut bench =

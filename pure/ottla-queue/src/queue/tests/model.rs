@@ -19,7 +19,7 @@ enum QueueEvent {
         max_records: i64,
         is_exact: bool,
     },
-    /// `pick` chooses among the held offsets.
+    /// A consumer acknowledges an offset. `pick` chooses it among the acquired offsets.
     Acknowledge {
         holder: Option<u32>,
         pick: usize,

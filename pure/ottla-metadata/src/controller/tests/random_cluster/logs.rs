@@ -33,8 +33,8 @@ impl ModelLogs {
         log.push((partition.leader_epoch, self.written));
     }
 
-    /// The ISR copies the leader's log. If it is large enough, that commits the log, also records of earlier epochs. Only
-    /// the leader knows it until the next copy.
+    /// The in-sync replicas copy the leader's log. If the ISR is large enough, that commits the whole log, including records of
+    /// earlier epochs. The followers learn the new high watermark only with the next call.
     pub(super) fn copy(
         &mut self,
         id: PartitionId,
