@@ -1,5 +1,7 @@
 //! A chain is the backup of one topic: a sequence of packs (objects with record batches), and the offsets that they hold. A chain
 //! belongs to a topic id, so a recreated topic gets a new one.
+//!
+//! A restore point is one state of the cluster in the backup. It stores each topic's chain as it was at that moment.
 
 use std::ops::Range;
 
@@ -13,15 +15,16 @@ use crate::pack::{ClosingBatch, OpenPack, PackIndex, PackSpan};
 pub struct TopicChain {
     pub name: Str,
     pub id: Uuid,
-    /// The numbers of its packs, rising. A killed backup process may have left other packs between the ranges.
+    /// The ascending ranges of the numbers of the chain's packs. Numbers between the ranges are not part of the chain; a killed
+    /// backup process may have left packs with them.
     pub packs: Vec<Range<u64>>,
-    /// No number is used twice.
+    /// The number that the next pack gets. No number is used twice.
     pub next_pack: u64,
     /// The fingerprint (footer CRC) of the chain's last pack. `None` if the chain has no pack yet.
     pub tip: Option<u32>,
     /// The size of the packs.
     pub bytes: u64,
-    /// The same, including the packs that were dropped from the chain.
+    /// The size of all packs that were written for this chain, including those that were dropped from it since.
     pub written_bytes: u64,
     /// The time at which the chain began, with a whole copy of the topic.
     pub based_ms: i64,
@@ -29,9 +32,10 @@ pub struct TopicChain {
     pub has_grown: bool,
     pub has_transactions: bool,
     pub partitions: Vec<PartitionChain>,
-    /// The sizes of the last packs, as far back as they are small. The oldest comes first.
+    /// The sizes of the small packs at the end of the chain, oldest first. They are the candidates for a merge.
     pub small_packs: Vec<u64>,
-    /// The defaults of the source that decide which records the topic keeps. A restore point of release 0.4.0 has none.
+    /// The broker defaults in the source cluster that decide which records the topic keeps. A restore point of release 0.4.0 has
+    /// none.
     pub inherited: Vec<InheritedSetting>,
 }
 
@@ -40,26 +44,27 @@ pub struct TopicChain {
 pub struct InheritedSetting {
     pub key: Str,
     pub value: Str,
-    /// A restored cluster would have another value, because a restore does not bring the configuration of a node back.
+    /// Whether the value comes from a node's own configuration. A restored cluster would have another value, because a restore does
+    /// not bring that configuration back.
     pub is_of_node: bool,
 }
 
 /// The copied offsets of one partition. Invariant: `stored_from <= start <= end`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PartitionChain {
-    /// The packs have no earlier offset.
+    /// The lowest offset that the chain's packs may hold.
     pub stored_from: i64,
     /// The log start offset.
     pub start: i64,
     /// The next offset to copy.
     pub end: i64,
-    /// The batch before `end`.
+    /// The last copied batch, which ends at `end`.
     pub last: Option<ClosingBatch>,
     pub leader_epoch: i32,
     pub replicas: Vec<i32>,
 }
 
-/// The new batches in a leader's answer.
+/// The batches of a fetch response that have not been copied yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FreshBatches {
     pub span: PackSpan,
@@ -69,7 +74,7 @@ pub struct FreshBatches {
     pub has_holes: bool,
 }
 
-/// The reason why an answer does not continue a chain.
+/// The reason why a fetch response does not continue a chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChainBreak {
     /// The log has other records than those that were copied: it was truncated, and has grown again.
@@ -86,7 +91,7 @@ impl TopicChain {
         self.packs.iter().cloned().flatten()
     }
 
-    /// No later restore point names a pack below this number.
+    /// The number of the chain's first pack. No later restore point uses a pack with a lower number.
     pub fn first_pack(&self) -> u64 {
         self.packs.first().map_or(self.next_pack, |range| range.start)
     }
@@ -110,7 +115,7 @@ impl TopicChain {
         self.has_transactions |= span.has_transactions;
     }
 
-    /// Makes a pack the chain's last. Returns its number and its bytes.
+    /// Finishes an open pack and appends it to the chain. Returns the pack's number and its bytes.
     pub fn seal(&mut self, pack: OpenPack, now_ms: i64) -> (u64, Bytes) {
         let ((bytes, print), number) = (pack.seal(self.id, self.tip, now_ms), self.next_pack);
         self.add_pack(number, print, bytes.len() as u64);
@@ -157,11 +162,11 @@ impl TopicChain {
         true
     }
 
-    /// The numbers of the last packs, if one pack of at most `bytes_max` should replace them.
+    /// Returns the numbers of the small packs at the end of the chain that should be merged into one pack of at most `bytes_max`.
     ///
-    /// Each restore point adds a pack to a topic with new records, so without merges the requests of a restore grow with the age of
-    /// the backup. A merge writes its bytes again. So it takes only packs whose sum is four times the largest of them, and a byte
-    /// is written a few times before its pack is not small any more.
+    /// Each restore point adds a pack to every topic with new records, so without merges a restore would need more requests the
+    /// older the backup is. But a merge writes the same bytes again. So packs are merged only if their total size is at least four
+    /// times that of the largest, which limits how often a byte is rewritten.
     pub fn packs_to_merge(&self, bytes_max: u64) -> Vec<u64> {
         let mut total = 0;
         let mut largest = 0;
@@ -179,8 +184,8 @@ impl TopicChain {
         numbers
     }
 
-    /// Replaces the last packs by one with the same batches. Returns its number and its bytes, or `None` if these are not the last
-    /// packs. Earlier restore points keep theirs.
+    /// Replaces the last packs of the chain by one pack with the same batches. Returns its number and its bytes, or `None` if the
+    /// given packs are not the last ones. Earlier restore points still use the old packs.
     pub fn merge(
         &mut self,
         packs: &[(PackIndex, Vec<Bytes>)],
@@ -209,8 +214,9 @@ impl TopicChain {
         self.packs.iter().any(|range| range.contains(&number))
     }
 
-    /// Whether a new full copy should replace the chain, because the chain holds much data that the topic has removed. That happens
-    /// because one partition that deletes nothing keeps all packs since its first, and because a chain never learns of compaction.
+    /// Whether a new full copy should replace the chain, because the chain holds much data that the topic has removed. This has two
+    /// causes: a single partition that deletes nothing keeps its first pack and all later ones in the chain, and compaction of the
+    /// topic never shrinks the packs.
     pub fn is_outworn(&self, is_compacted: bool, now_ms: i64) -> bool {
         let sum = |of: fn(&PartitionChain) -> i64| self.partitions.iter().map(of).sum::<i64>();
         let (dead, live) = (sum(|one| one.start - one.stored_from), sum(|one| one.end - one.start));
@@ -253,11 +259,11 @@ impl PartitionChain {
         self.end - i64::from(compares && self.last.is_some() && self.start < self.end)
     }
 
-    /// Checks the batches of an answer, and returns those that follow the copy and begin below `goal`. It goes by their
-    /// headers, and never decodes a record. `None` if there are none.
+    /// Checks the batches of a fetch response, and returns those that have not been copied yet and begin below the offset `goal`,
+    /// or `None` if there are none. It reads only the batch headers, and never decodes a record.
     ///
     /// # Errors
-    /// If the answer does not continue the copy.
+    /// If the response does not continue the batches that were copied before.
     pub fn sift(
         &self,
         partition: usize,
@@ -270,7 +276,7 @@ impl PartitionChain {
         for batch in batches(answer) {
             let (header, batch) = match batch {
                 Ok(batch) => batch,
-                // A broker cuts its answer at the size limit.
+                // A broker cuts a fetch response at the size limit, so the last batch may be incomplete.
                 Err(BatchError::Truncated { .. }) => break,
                 Err(error) => return Err(ChainBreak::Unreadable(error)),
             };

@@ -1,4 +1,4 @@
-//! The fields of a backup's objects. Every number is an int64, and lists and bytes have their length in front.
+//! Encodes and decodes the fields of a backup's objects. Every number is an int64, and lists and byte strings have a length prefix.
 
 use std::fmt;
 
@@ -43,7 +43,7 @@ impl FieldWriter {
 }
 
 impl FieldReader {
-    /// Reads bytes that end with the CRC of all before it.
+    /// Verifies the CRC at the end of `bytes`, and returns a reader for the fields before it.
     pub(crate) fn checked(mut bytes: Bytes) -> Readable<FieldReader> {
         let covered = bytes.split_to(bytes.len().saturating_sub(4));
         match bytes.try_get_u32() == Ok(crc32c(&covered)) {

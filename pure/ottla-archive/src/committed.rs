@@ -13,7 +13,7 @@ use crate::decisions::UNPACKED_BYTES_MAX;
 pub struct TransactionOutcomes {
     /// The first offset of each producer's open transaction.
     open: BTreeMap<i64, i64>,
-    /// Producer, first offset and marker of each aborted one.
+    /// The producer id, the first offset and the marker's offset of each aborted transaction.
     aborted: BTreeSet<(i64, i64, i64)>,
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn opens(header: &BatchHeader) -> bool {
     header.is_transactional() && header.has_producer_id() && !header.is_control()
 }
 
-/// For a marker: whether it commits.
+/// Returns whether a transaction marker is a commit, or `None` if the batch is not a marker.
 pub(crate) fn outcome(header: &BatchHeader, batch: &Bytes) -> Result<Option<bool>, BatchError> {
     Ok(match first_of(header, batch)? {
         Some(ControlRecord::Commit(_)) => Some(true),

@@ -20,7 +20,7 @@ pub struct DecisionLog {
     next: i64,
     /// The transactional ids whose markers are being written.
     committing: BTreeSet<Str>,
-    /// The first offset since [`Self::mark`] that has a PrepareCommit, or may have had one.
+    /// The first offset since the call of [`Self::mark`] that holds a PrepareCommit, or that may have held one before compaction.
     first_commit: Option<i64>,
 }
 
@@ -49,7 +49,7 @@ impl DecisionLog {
         self.next >= end && self.first_commit.is_none_or(|offset| offset >= end)
     }
 
-    /// Reads a leader's answer.
+    /// Applies the records of a fetch response.
     ///
     /// # Errors
     /// If a record cannot be read.

@@ -1,5 +1,7 @@
 //! Decides which restore points and packs (objects with record batches) a backup deletes. Restore points are deleted first, oldest
 //! first, so that no remaining one lacks a pack.
+//!
+//! A restore point is one state of the cluster in the backup. Several restore points can share a pack.
 
 use crate::names::parse_pack;
 use crate::point::{BackupPoint, PointHead};
@@ -7,10 +9,10 @@ use crate::point::{BackupPoint, PointHead};
 /// The retention of restore points that a backup process asks for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RetentionWish {
-    /// The retention of the backup stays.
+    /// Keeps the retention that is stored in the backup.
     #[default]
     Unchanged,
-    /// A longer retention of the backup stays.
+    /// Uses this retention, unless the backup has stored a longer one.
     AtLeast(i64),
     Exactly(i64),
 }
@@ -33,8 +35,8 @@ pub fn is_expired(point: &PointHead, newest: &PointHead, keep_ms: i64) -> bool {
     point.number < newest.number && newest.time_ms.saturating_sub(point.time_ms) > keep_ms
 }
 
-/// Whether to look for unused packs, now that `oldest` has taken the place of `expired`. That needs a listing of all packs, so it
-/// happens only a few times in the life of a restore point.
+/// Whether to search for unused packs, now that `expired` is deleted and `oldest` is the oldest restore point. The search must list
+/// all packs, so it runs only a few times per retention period.
 pub fn is_sweep_due(expired: &PointHead, oldest: &PointHead, keep_ms: i64) -> bool {
     let period_ms = (keep_ms / SWEEPS_IN_A_LIFE).max(1);
     expired.time_ms / period_ms != oldest.time_ms / period_ms
@@ -51,7 +53,7 @@ pub fn is_unused(
         // The packs that a merge has replaced are unused too, although their numbers lie within the chain's range.
         return number < topic.first_pack() || number < topic.next_pack && !topic.has_pack(number);
     }
-    // The topic was deleted before that restore point, or made after it.
+    // The oldest restore point lacks this topic. So the topic was either deleted before that restore point or created after it.
     let was_deleted = gone.is_some_and(|gone| gone.topic_by_id(topic_id).is_some())
         || oldest.head.time_ms.saturating_sub(modified_ms) > CLOCKS_APART_MS;
     was_deleted && newest.topic_by_id(topic_id).is_none()
@@ -59,5 +61,5 @@ pub fn is_unused(
 
 const USUAL_KEEP_MS: i64 = 7 * 24 * 3_600_000;
 const SWEEPS_IN_A_LIFE: i64 = 24;
-/// The store's clock and the writer's agree within this time.
+/// The object store's clock and the backup process's clock are assumed to differ by less than this.
 const CLOCKS_APART_MS: i64 = 24 * 3_600_000;

@@ -3,6 +3,8 @@
 //! ```text
 //! chunk … chunk │ table of the chunks, notes, CRC │ length of that (uint32) │ "OTCH", version (uint16)
 //! ```
+//!
+//! A chunk is a byte range of the object with a checksum of its own.
 
 use std::ops::Range;
 
@@ -13,7 +15,7 @@ use crate::codec::{ArchiveDamage, FieldReader, FieldWriter, check_format, damage
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChunkFooter {
-    /// In the order of their bytes, from the object's first.
+    /// The chunks in the order in which they are stored, starting at the object's first byte.
     pub chunks: Vec<ChunkEntry>,
     /// The fields that depend on the kind of object.
     pub notes: Bytes,
@@ -25,7 +27,7 @@ pub struct ChunkEntry {
     pub crc: u32,
     /// The position in the chunk at which its first batch begins. Chunks of a fixed size begin within a batch.
     pub first_batch: u32,
-    /// The first offset that is read from there.
+    /// The first offset that a reader gets if it starts at `first_batch`.
     pub first_offset: i64,
     pub max_timestamp: i64,
 }

@@ -1,4 +1,5 @@
-//! The positions of groups in one topic, from the coordinators' records, and their translation to a copy of the topic.
+//! Reads the committed offsets ("positions") of groups in one topic from the coordinators' records, and translates them to the
+//! offsets of a restored copy of the topic.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use ottla_protocol::records::Record;
 use ottla_protocol::records::coordinator_record::{decode_key, decode_value, key_type};
 use ottla_protocol::{DecodeError, Record as _, Str};
 
-/// The next offset of each group and its metadata, by its name and the partition.
+/// The committed offset and its metadata, by group name and partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupPositions(pub BTreeMap<(Str, i32), (i64, Str)>);
 
@@ -38,11 +39,12 @@ impl GroupPositions {
     }
 }
 
-/// Counts the records of a partition as they are copied. A copy has them at offsets from 0, without holes.
+/// Translates group offsets of one partition by counting its records as they are copied. In the copy, the records have consecutive
+/// offsets from 0.
 #[derive(Debug, Clone, Default)]
 pub struct OffsetTranslation {
     count: i64,
-    /// Positions that the copy has not reached, the highest first.
+    /// The group offsets that the copying has not reached yet, highest first.
     ahead: Vec<i64>,
     passed: BTreeMap<i64, i64>,
 }
@@ -54,7 +56,7 @@ impl OffsetTranslation {
         OffsetTranslation { ahead: positions, ..OffsetTranslation::default() }
     }
 
-    /// Returns the offset in the copy of the next record.
+    /// Counts the next record, which has `offset` in the original, and returns its offset in the copy.
     pub fn next(&mut self, offset: i64) -> i64 {
         while let Some(position) = self.ahead.pop_if(|position| *position <= offset) {
             self.passed.insert(position, self.count);
@@ -67,7 +69,7 @@ impl OffsetTranslation {
         self.count
     }
 
-    /// The position in the whole copy.
+    /// Translates a group's offset to the copy. Call it after all records have been counted.
     pub fn translated(&self, position: i64) -> i64 {
         self.passed.get(&position).copied().unwrap_or(self.count)
     }

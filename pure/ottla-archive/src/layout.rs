@@ -1,5 +1,5 @@
-//! The metadata of a restored cluster. It depends only on the restore point and on the node ids, so each machine can restore its
-//! own node.
+//! The metadata of a restored cluster. It depends only on the restore point (the saved state of the source cluster) and on the node
+//! ids, so each machine can restore its own node.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::chain::InheritedSetting;
 use crate::names::is_coordinators;
 use crate::point::BackupPoint;
 
-/// The key that keeps old records from being deleted at the first start.
+/// The configuration key that pauses retention, so that old records are not deleted when the restored cluster first starts.
 pub const RETENTION_PAUSED: &str = "ottla.retention.paused";
 
 pub struct RestoredLayout<'a> {
@@ -114,8 +114,8 @@ impl<'a> RestoredLayout<'a> {
         records
     }
 
-    /// The defaults that topics had from the configuration of a node. They become the topics' own: a restored node with
-    /// another configuration would delete records that the source has kept.
+    /// The settings that topics inherited from a node's configuration. They are restored as topic-level overrides, because a
+    /// restored node with another configuration would otherwise delete records that the source has kept.
     pub fn pinned_settings(&self) -> impl Iterator<Item = (&Str, &InheritedSetting)> {
         let topics = self.point.topics.iter().filter(|topic| !is_coordinators(&topic.name));
         topics.flat_map(|topic| {
@@ -158,7 +158,7 @@ impl<'a> RestoredLayout<'a> {
     }
 }
 
-/// The own settings of one topic or group, without those that name nodes.
+/// The settings that were set explicitly for one topic or group, without those that name nodes.
 pub fn own_settings(point: &BackupPoint, kind: ResourceType, name: &str) -> Vec<(Str, Str)> {
     let of_resource = |record: &MetadataRecord| match record {
         MetadataRecord::Config(one)
@@ -183,7 +183,8 @@ fn names_nodes(setting: &ConfigRecord) -> bool {
         || setting.name.ends_with(".replication.throttled.replicas")
 }
 
-/// The levels of a new cluster. Eligible leader replicas need a setting that only a controller adds.
+/// The feature levels of a new cluster. Eligible leader replicas are left out, because they need a setting that only a controller
+/// adds.
 fn usual_features() -> Vec<MetadataRecord> {
     let used =
         SUPPORTED.iter().filter(|one| one.initial > 0 && one.name != ELIGIBLE_LEADER_REPLICAS);
@@ -211,5 +212,5 @@ fn derived_id(text: &str) -> Uuid {
 /// `metadata.version` 3.7-IV2.
 const DIRECTORIES_SINCE: i16 = 17;
 const PRODUCER_IDS_SKIPPED: i64 = 1_000_000_000;
-/// Far above the ids of a cluster that does not name its next one.
+/// The next producer id to use if the source cluster did not report its own. It is far above any id that the source has assigned.
 const UNKNOWN_PRODUCER_IDS: i64 = 1 << 48;

@@ -1,5 +1,7 @@
 //! A pack: one object of a backup, with unchanged record batches of one topic. Each of its chunks has whole batches of one
 //! partition.
+//!
+//! The packs of a topic form a chain, in which each pack continues the one before it. A span is the offset range of one chunk.
 
 use std::ops::Range;
 
@@ -29,7 +31,7 @@ pub struct PackIndex {
 pub struct PackSpan {
     pub partition: usize,
     pub offsets: Range<i64>,
-    /// The batch that ends with the span.
+    /// The last batch of the span, if it ends exactly where the span does.
     pub last: Option<ClosingBatch>,
     pub has_transactions: bool,
 }
@@ -85,7 +87,7 @@ impl OpenPack {
         pack
     }
 
-    /// The object, and its fingerprint.
+    /// Appends the footer, and returns the finished object and its fingerprint.
     pub fn seal(self, topic_id: Uuid, follows: Option<u32>, written_ms: i64) -> (Bytes, u32) {
         let OpenPack { mut bytes, chunks, spans } = self;
         let mut notes = FieldWriter::default();
@@ -163,5 +165,5 @@ impl ClosingBatch {
     }
 }
 
-/// The bytes of a span in the footer.
+/// The number of bytes that one span takes in the footer.
 const SPAN_BYTES: usize = 80;

@@ -1,5 +1,8 @@
 //! A restore point: the object that describes one state of a cluster, and the only record of what a backup holds. It is written
 //! last, and never changed.
+//!
+//! A restore point holds no records. For each topic it lists a chain of packs, which are the objects with the record batches. It
+//! begins with a small head, so that it can be listed without reading all of it.
 
 use bytes::Bytes;
 use ottla_metadata::MetadataRecord;
@@ -17,21 +20,23 @@ pub const HEAD_BYTES_MAX: u64 = 1024;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct BackupPoint {
     pub head: PointHead,
-    /// In the order of their ids. `__transaction_state` has only its end offsets, and no records.
+    /// The topics in the order of their ids. For `__transaction_state` only the end offsets are stored, and no records.
     pub topics: Vec<TopicChain>,
     /// Features, settings, quotas, ACLs, users, tokens and the next producer id.
     pub settings: Vec<MetadataRecord>,
-    /// The ids of the brokers' data directories, if the source tells them.
+    /// The ids of the brokers' data directories, if the source cluster reports them.
     pub directories: Vec<Uuid>,
-    /// The topics that earlier restore points have and this one lacks, in the order of their last points.
+    /// The topics that earlier restore points have and this one lacks, ordered by the last restore point that has each.
     pub deleted: Vec<StoredTopic>,
-    /// `deleted` has each topic whose last restore point has at least this number. `None` in a point of release 0.4.0.
+    /// `deleted` is complete for topics whose last restore point has this number or a higher one. `None` in a restore point of
+    /// release 0.4.0.
     pub deleted_since: Option<u64>,
-    /// The incarnation ids of the brokers' processes, if the source tells them.
+    /// The incarnation ids of the brokers' processes, if the source cluster reports them.
     pub incarnations: Vec<Uuid>,
     /// The offset of the next record in the source's metadata log. It is valid only with `incarnations`.
     pub metadata_offset: i64,
-    /// A recent loss of objects in the store. It is kept here, so that the next writer goes on reporting it.
+    /// Set if objects of the backup have recently vanished from the store. It is saved here, so that the next backup process goes
+    /// on reporting the loss.
     pub loss: Option<StoreLoss>,
 }
 
@@ -49,11 +54,11 @@ pub struct StoredTopic {
     pub id: Uuid,
     pub last_point: u64,
     pub last_time_ms: i64,
-    /// The offsets between the log start offsets and the end offsets in that restore point.
+    /// The number of offsets between the log start offsets and the end offsets in that restore point, summed over the partitions.
     pub offsets: u64,
 }
 
-/// The facts that a listing shows.
+/// The summary at the start of a restore point. A listing of restore points reads only this part.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PointHead {
     pub number: u64,
@@ -177,7 +182,8 @@ impl BackupPoint {
         Ok(point)
     }
 
-    /// Release 0.4.0 does not read these fields, so its nodes can go on with the backup during an upgrade.
+    /// Appends the fields that were added after release 0.4.0. That release ignores them, so its nodes can go on with the backup
+    /// during an upgrade.
     fn put_additions(&self, out: &mut FieldWriter) {
         for topic in &self.topics {
             out.list(&topic.small_packs, |out, size| out.numbers(&[size.cast_signed()]));
@@ -276,7 +282,7 @@ impl PointHead {
     }
 }
 
-/// Reads a broker's answer with its settings: each record has its length (int32) in front.
+/// Decodes the metadata records in which a broker returns the cluster's settings. Each record has a length prefix (int32).
 ///
 /// # Errors
 /// If a record is damaged or unknown.
@@ -322,7 +328,7 @@ fn read_topic(input: &mut FieldReader) -> Readable<TopicChain> {
         })
     };
     let name = input.text()?;
-    // A restore makes a folder of this name.
+    // Validate the name, because a restore uses it as the name of a partition directory.
     if name.is_empty() || !name.bytes().all(|c| c.is_ascii_alphanumeric() || b"._-".contains(&c)) {
         return Err(damage(format!("{name:?} is not the name of a topic")));
     }

@@ -1,5 +1,5 @@
-//! Lays the batches of a partition out as Kafka's segments. The same packs always give the same bytes at the same file positions,
-//! so a restore may repeat any step after a kill.
+//! Decides how a restore lays the batches of a partition out as Kafka's segments. The same packs (backup objects with record
+//! batches) always give the same bytes at the same file positions, so a restore may repeat any step after it was killed.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct SegmentPlan {
     open: BTreeMap<i64, i16>,
 }
 
-/// Bytes for the segment with a base offset.
+/// Bytes to write to the segment with the given base offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentWrite {
     pub base_offset: i64,
@@ -30,12 +30,12 @@ pub struct SegmentWrite {
     pub bytes: Bytes,
 }
 
-/// How far a restore into directories has come.
+/// The saved progress of a restore into data directories.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RestoreStand {
     /// The log end offsets of each finished topic, in the order of the restore point.
     pub ends: Vec<Vec<i64>>,
-    /// The packs of the next topic that are written, and the state of its partitions after them.
+    /// The number of packs that are already restored of the first unfinished topic.
     pub packs: usize,
     pub plans: Vec<SegmentPlan>,
 }
@@ -133,8 +133,8 @@ impl SegmentPlan {
         (writes, self.next.max(partition.end))
     }
 
-    /// `first` is the base offset of a first segment. Later ones begin where the one before ends, because a hole between
-    /// two segments looks like a missing file.
+    /// Appends bytes to the last segment, or starts a new one. `first` is the base offset to use if there is no segment yet. Later
+    /// segments begin where the previous one ends, because a hole between two segments looks like a missing file.
     fn append(&mut self, first: i64, offsets: std::ops::Range<i64>, bytes: Bytes) -> SegmentWrite {
         let spans = |base: i64| offsets.end - base <= i64::from(i32::MAX);
         let (base_offset, position) = match self.segment {

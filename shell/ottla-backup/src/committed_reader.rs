@@ -20,7 +20,7 @@ pub(crate) struct OutcomeReader<'a, E: Env> {
 }
 
 impl<'a, E: Env> OutcomeReader<'a, E> {
-    /// A topic with transactions is read twice, because a transaction's marker comes after its records.
+    /// Opens the reader. A topic with transactions is read twice, because a transaction's marker comes after its records.
     pub(crate) async fn open(
         access: &'a PackAccess<'a, E>,
         chain: &'a TopicChain,
@@ -45,7 +45,7 @@ impl<'a, E: Env> OutcomeReader<'a, E> {
         Ok(own)
     }
 
-    /// The partition, the codec and the records of the next batch that has any.
+    /// Returns the partition, the codec and the committed records of the next batch that has committed records.
     pub(crate) async fn next(&mut self) -> BackupResult<Option<(usize, Compression, Vec<Record>)>> {
         loop {
             let Some((index, batches)) = self.chunks.front_mut() else {
@@ -79,7 +79,8 @@ impl<'a, E: Env> OutcomeReader<'a, E> {
     }
 }
 
-/// Applies each committed record of a chain, if the restore point has it. Returns the offsets that were in damaged packs.
+/// Replays each committed record of a topic, if the restore point has that topic. Returns the offsets that were lost in damaged
+/// packs (backup objects).
 pub(crate) async fn replay<E: Env>(
     access: &PackAccess<'_, E>,
     chain: Option<&TopicChain>,

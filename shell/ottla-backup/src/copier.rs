@@ -1,5 +1,8 @@
 //! Fetches batches into packs (the objects of a backup), and uploads the packs. It holds in memory the responses of one round of
 //! fetches, the open packs, and the uploads in progress.
+//!
+//! The packs of a topic form a chain, in which each continues the one before it. A pack is open while it is filled, and sealed when
+//! it is finished for upload. A restore point is one state of the cluster, and lists the chain of each topic.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -23,42 +26,44 @@ pub(crate) struct PackCopier<E: Env> {
     vault: BackupVault<E>,
     progress: BackupProgress,
     pub(crate) topics: BTreeMap<Uuid, TopicCopy>,
-    /// The largest pack: one is sealed at half of this, and an answer adds at most as much.
+    /// The maximum size of a pack. A pack is sealed once it reaches half of this size, and one fetch response adds at most the
+    /// other half.
     pub(crate) pack_bytes: usize,
     open_bytes: usize,
     uploads: VecDeque<Transfer<()>>,
-    /// Describes the first hole since the last restore point that compaction cannot explain.
+    /// Describes the first range of missing offsets since the last restore point that compaction cannot explain.
     pub(crate) hole: Option<String>,
-    /// The topics whose copy has begun anew in the middle of this restore point.
+    /// The topics whose full copy was restarted while the current restore point was being made.
     pub(crate) restarted: BTreeSet<Uuid>,
 }
 
 pub(crate) struct TopicCopy {
     pub(crate) chain: TopicChain,
     open: OpenPack,
-    /// The store has no pack from the chain's next number on.
+    /// Whether a listing has confirmed that the store has no pack with the chain's next number or a higher one.
     pub(crate) is_listed: bool,
     /// The leader epoch in which each partition was compared with its copy, since the last restore point.
     pub(crate) compared: BTreeMap<usize, i32>,
     pub(crate) is_compacted: bool,
     pub(crate) inherited: Vec<InheritedSetting>,
-    /// From this time on, missing offsets among the new records may have been a tombstone for a key that is in the backup.
+    /// From this time on, an offset that is missing among the new records forces a new full copy, because it may have been a
+    /// tombstone for a key that is in the backup. `None` if missing offsets do no harm.
     pub(crate) tombstones_until_ms: Option<i64>,
     /// If a killed backup process began this chain of packs: the time at which it began. Cleared once a restore point has the
     /// chain.
     pub(crate) resumed_from_ms: Option<i64>,
 }
 
-/// What the end offsets of a copy are for.
+/// The purpose of the end offsets up to which the copier fetches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CopyGoal {
     CatchUp,
-    /// The end offsets of a restore point. It must not lack a record that the log cleaner has removed in favour of one after those
-    /// offsets.
+    /// They are the final end offsets of a restore point. The restore point must not lack a record that the log cleaner has removed
+    /// because of a newer record after those offsets.
     Cut,
 }
 
-/// The effect of a leader's answer on the copy of a partition.
+/// The effect of a fetch response on the copy of a partition.
 #[derive(Debug, PartialEq, Eq)]
 enum TakenAnswer {
     Nothing,
@@ -138,7 +143,8 @@ impl<E: Env> PackCopier<E> {
         Ok(())
     }
 
-    /// Copies each partition up to its goal. Returns the bytes. After an error the chains keep what has arrived.
+    /// Copies each partition up to its given end offset, and returns the number of copied bytes. After an error, the chains keep
+    /// the batches that have arrived.
     pub(crate) async fn copy(
         &mut self,
         places: &[SourcePlace],
@@ -165,7 +171,7 @@ impl<E: Env> PackCopier<E> {
             for (queue, answers) in queues.iter_mut().zip(answers) {
                 let mut unfinished = Vec::new();
                 for (place, answer) in answers? {
-                    // This answer does not continue a chain that has just begun anew.
+                    // The topic's copy has just been restarted, so this response belongs to its old chain.
                     if restarts.contains_key(&place.topic_id) {
                         continue;
                     }
@@ -198,7 +204,7 @@ impl<E: Env> PackCopier<E> {
             }
             queues.retain(|queue| !queue.is_empty());
         }
-        // Restart all such topics in one attempt, however many they are.
+        // The copies of all affected topics have been restarted by now, so a single retry covers them all.
         match restarts.pop_first() {
             Some((_, reason)) => Err(BackupError::Unsettled(reason)),
             None => Ok(self.progress.bytes() - before),
@@ -265,7 +271,7 @@ impl<E: Env> PackCopier<E> {
         Ok(TakenAnswer::Progress)
     }
 
-    /// Seals a topic's pack if it is full, and the largest ones if all together take too much.
+    /// Seals a topic's pack if it is full. Also seals the largest open packs if all of them together take too much memory.
     async fn seal_full(&mut self, id: Uuid) -> BackupResult {
         if self.topics[&id].open.size() >= self.pack_bytes / 2 {
             self.seal(id).await?;
@@ -318,7 +324,8 @@ impl<E: Env> PackCopier<E> {
 }
 
 const UPLOADS_MAX: usize = 4;
-/// The uploads, the pack that waits for them, the open ones, which may have twice their size, and the answers.
+/// The memory limit is divided into this many pack sizes. They cover the uploads in progress, one pack that waits for its upload,
+/// the open packs (whose buffers may be twice their size), and the fetch responses.
 const PACKS_IN_MEMORY: usize = UPLOADS_MAX + 4;
 const PACK_BYTES_MIN: usize = 8 << 10;
 const PARTITIONS_AT_ONCE: usize = 256;

@@ -137,7 +137,7 @@ impl CutFinder {
         }
     }
 
-    /// Reads the transaction log up to the first high watermarks that its leaders name.
+    /// Reads each partition of the transaction log up to the high watermark in the first fetch response from its leader.
     async fn read_on<E: Env>(
         &mut self,
         client: &Client<E>,

@@ -1,5 +1,5 @@
-//! Reads the settings of a cluster: from Ottla as its own metadata records, and from other brokers as far as Kafka's requests show
-//! them.
+//! Reads the settings of a cluster for a backup. Ottla returns them as metadata records. From other brokers they are collected with
+//! Kafka's admin requests, which do not show everything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use crate::error::{BackupError, BackupResult};
 use crate::source::{self, SourceLayout};
 
-/// The settings that decide which records each topic keeps, by its name.
+/// Returns, by topic name, the settings that decide which records each topic keeps.
 pub(crate) async fn retentions<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
@@ -63,7 +63,7 @@ pub(crate) fn mark_node_defaults(point: &mut BackupPoint) {
     }
 }
 
-/// The brokers' processes. Apache Kafka and release 0.4.0 tell none.
+/// Returns the processes of the brokers. Apache Kafka and Ottla 0.4.0 report none.
 pub(crate) async fn processes<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
@@ -75,7 +75,7 @@ pub(crate) async fn processes<E: Env>(
     Ok(answer.and_then(BrokerProcesses::decode).unwrap_or_default())
 }
 
-/// The ids of the brokers' data directories. Apache Kafka and release 0.4.0 tell none.
+/// Returns the ids of the brokers' data directories. Apache Kafka and Ottla 0.4.0 report none.
 pub(crate) async fn directories<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
@@ -85,7 +85,7 @@ pub(crate) async fn directories<E: Env>(
     Ok(answer.unwrap_or_default().as_chunks::<16>().0.iter().copied().map(Uuid).collect())
 }
 
-/// The records for a restore point, and whether they are all that the cluster has.
+/// Returns the metadata records with the cluster's settings, and whether they are complete.
 pub(crate) async fn settings<E: Env>(
     client: &Client<E>,
     layout: &SourceLayout,
@@ -102,7 +102,8 @@ pub(crate) async fn settings<E: Env>(
     Ok((described(client, layout).await?, false))
 }
 
-/// Metadata leaves out the topics that a user may not describe. A node's own list has them all.
+/// Removes the topics from a node's metadata records, and uses them to check that the user can see every topic. A Metadata response
+/// leaves out the topics that the user may not describe.
 fn without_topics(
     mut records: Vec<MetadataRecord>,
     layout: &SourceLayout,

@@ -3,6 +3,8 @@
 //!
 //! Until a directory is complete, its `meta.properties` has a text that no node accepts. `restore.progress` in the first
 //! directory says what is synced.
+//!
+//! A restore point is one state of the cluster in a backup. Its records are in packs, which are objects with record batches.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -37,7 +39,7 @@ use crate::vault::{BackupVault, PointChoice};
 pub struct RestoreNodes {
     /// The ids of all its brokers, also of those on other machines.
     pub brokers: BTreeSet<i32>,
-    /// The directory of each node on this machine. One that is no broker gets only the metadata.
+    /// The data directory of each node on this machine. A node that is not a broker gets only the metadata.
     pub directories: Vec<(i32, PathBuf)>,
     /// The restore syncs its files and notes its progress after this many bytes.
     pub step_bytes: u64,
@@ -64,7 +66,7 @@ struct DirectoryRestore<'a, E: Env> {
     nodes: &'a RestoreNodes,
     progress: &'a BackupProgress,
     stand: RestoreStand,
-    /// The files that were written since the last step, and their bytes.
+    /// The files that were written since the last sync.
     unsynced: BTreeSet<PathBuf>,
     unsynced_bytes: u64,
     /// After the first damaged pack, progress is no longer saved, because a repeated restore must meet the damage again to report
@@ -73,7 +75,7 @@ struct DirectoryRestore<'a, E: Env> {
     losses: Vec<String>,
 }
 
-/// Goes on with an unfinished restore, if the directories have one. It blocks on the disk.
+/// Restores a restore point into data directories, or resumes an unfinished restore in them. It does blocking disk I/O.
 ///
 /// # Errors
 /// If a directory has other files, or the restore point cannot be read.
@@ -398,7 +400,7 @@ impl<E: Env> DirectoryRestore<'_, E> {
     }
 }
 
-/// Writes the first snapshot, and last the identity with which a node accepts the directory.
+/// Writes the first metadata snapshot. Then writes `meta.properties`, which makes a node accept the directory.
 fn write_metadata<E: Env>(
     env: &E,
     (node_id, path): (i32, &Path),
@@ -435,7 +437,7 @@ fn config_of(path: &Path) -> BackupResult<BrokerConfig> {
 fn read_stand<D: Disk>(disk: &D, first: &Path, is_begun: bool) -> BackupResult<RestoreStand> {
     let path = first.join(PROGRESS);
     let bytes = disk.read_file_if_any(&path, PROGRESS_BYTES_MAX).map_err(failed(&path))?;
-    // Without the file, or with a damaged one, all is written once more.
+    // If the progress file is missing or damaged, the restore starts from the beginning.
     Ok(bytes
         .filter(|_| is_begun)
         .and_then(|bytes| RestoreStand::decode(bytes.into()).ok())
@@ -460,7 +462,8 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> BackupError {
     move |error| BackupError::Refused(format!("cannot use {}: {error}", path.display()))
 }
 
-/// [`read_identity`] knows the first word. Older releases show the text when they refuse the directory.
+/// The placeholder in `meta.properties` during a restore. [`read_identity`] recognises its first word. Older releases show the text
+/// when they refuse the directory.
 const UNFINISHED: &str = "unfinished (run `ottla backup restore` again)";
 const PROGRESS: &str = "restore.progress";
 const PROGRESS_BYTES_MAX: u64 = 1 << 30;

@@ -8,7 +8,7 @@ use ottla_env::store::{StoreError, StoreFault};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupError {
     Cluster(ottla_client::Error),
-    /// The text names the call and the object.
+    /// A call to the object store has failed. The text names the call and the object.
     Store(String, StoreError),
     /// An object of the backup is damaged or missing.
     Damaged(String),
@@ -18,9 +18,9 @@ pub enum BackupError {
     Unsettled(String),
     /// The backup has no such restore point or topic.
     NotFound(String),
-    /// The backup has these topics of one name.
+    /// The backup has several topics with the requested name, so the user must choose one by its id.
     Ambiguous(Vec<StoredTopic>),
-    /// The text says what to do instead.
+    /// The operation was refused. The text tells the user what to do instead.
     Refused(String),
 }
 

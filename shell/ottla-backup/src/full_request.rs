@@ -1,7 +1,9 @@
-//! Asks the scheduled backup process of a URL for a full restore point, and waits for it.
+//! Asks the scheduled backup process ("writer") of a backup URL for a full restore point, which copies every topic again, and waits
+//! for it.
 //!
-//! A full copy takes many backup intervals. A second writer would lose the race for each pack number to the scheduled writer, and
-//! never finish. So the request goes to the broker that chooses the writer, and the writer receives it with its next report.
+//! A full copy takes many backup intervals. A second writer would keep losing the race for the next object name to the scheduled
+//! writer, and never finish. So the request goes to the broker that chooses the writer, and the writer receives it in the response
+//! to its next status report.
 
 use std::time::Duration;
 
@@ -15,7 +17,8 @@ use crate::error::{BackupError, BackupResult};
 use crate::source;
 use crate::writer::BackupWriter;
 
-/// `None` if the URL has no scheduled writer, or if that has stopped.
+/// Requests a full restore point and waits for it. Returns `None` if the URL has no scheduled writer, or if that writer has
+/// stopped.
 pub(crate) async fn request<E: Env>(writer: &BackupWriter<E>) -> BackupResult<Option<PointHead>> {
     let vault = &writer.vault;
     let env = &vault.env;
@@ -87,7 +90,7 @@ async fn ask<E: Env>(writer: &BackupWriter<E>, call: &BackupCall) -> Option<Back
 }
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// A writer reports several times in this time.
+/// A scheduled writer sends several status reports within this time, so by then it has learned of the request.
 const REQUEST_KNOWN_AFTER: Duration = Duration::from_secs(30);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// Time limit without progress. It must exceed the 30 s for which a writer waits after a failure.

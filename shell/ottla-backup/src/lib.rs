@@ -6,6 +6,9 @@
 //!                                                      └─► verify
 //! ```
 //!
+//! A restore point is one state of the cluster in a backup. Its records are in packs, which are objects with the record batches of
+//! one topic. The cut is the set of end offsets of a restore point. The vault reads and writes the objects in the store.
+//!
 //! Modules are listed lowest first: each uses only those above it.
 
 mod error;

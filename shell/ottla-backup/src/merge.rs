@@ -1,5 +1,7 @@
 //! Merges the small packs (backup objects) at the end of each topic's chain, so that the number of requests of a restore depends on
 //! its bytes and not on the backup's age.
+//!
+//! A chain is the sequence of packs that holds one topic's record batches.
 
 use futures_util::future::join_all;
 use ottla_archive::chain::TopicChain;
@@ -10,14 +12,16 @@ use crate::copier::PackCopier;
 use crate::error::{BackupError, BackupResult};
 use crate::vault::{BackupVault, READS_AT_ONCE};
 
-/// The store must have all packs. A topic with a damaged one is copied whole again, and `damage` gets the reason.
+/// Merges the small packs of each topic that has enough of them. All packs must have been uploaded before. A topic with a damaged
+/// pack is copied in full again, and `damage` gets the reason.
 pub(crate) async fn merge_small_packs<E: Env>(
     vault: &BackupVault<E>,
     copier: &mut PackCopier<E>,
     damage: &mut Option<String>,
 ) -> BackupResult {
     let bytes_max = copier.pack_bytes / 2;
-    // Without a listing, the next number may belong to a pack of a killed backup process.
+    // Skip topics whose packs have not been listed, because their next pack number may be taken by a pack of a killed backup
+    // process.
     let listed = copier.topics.values_mut().filter(|topic| topic.is_listed);
     let mut due = Vec::from_iter(
         listed.filter(|topic| !topic.chain.packs_to_merge(bytes_max as u64).is_empty()),
@@ -69,6 +73,7 @@ async fn merge<E: Env>(
     vault.create(&names::pack(chain.id, number), bytes).await
 }
 
-/// Each merge holds half a pack twice, so this many need no more memory than the uploads of a copy.
+/// The number of topics that are merged concurrently. A merge holds its input and its output, each at most half the maximum pack
+/// size, so the merges need no more memory than the uploads of a copy.
 const TOPICS_AT_ONCE: usize = 4;
 const SMALL_BYTES: usize = 1 << 20;

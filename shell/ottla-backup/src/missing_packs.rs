@@ -12,7 +12,7 @@ use ottla_protocol::Uuid;
 use crate::error::BackupResult;
 use crate::vault::{BackupVault, PAGE_OBJECTS};
 
-/// The topics of `restore point` that lack a pack, and the number of requests that it took to find them.
+/// Returns the topics of the restore point that lack a pack, and the number of requests that it took to find them.
 pub(crate) async fn incomplete_topics<E: Env>(
     vault: &BackupVault<E>,
     point: &BackupPoint,

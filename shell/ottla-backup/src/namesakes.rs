@@ -12,7 +12,7 @@ use ottla_protocol::Uuid;
 use crate::error::{BackupError, BackupResult};
 use crate::vault::{BackupVault, PointChoice, READS_AT_ONCE};
 
-/// The topics of this name in all readable restore points, in the order of their last points.
+/// Returns the topics of this name in all readable restore points, ordered by the last restore point that has each.
 ///
 /// # Errors
 /// If the store fails, or has no restore point.

@@ -1,5 +1,8 @@
 //! Reads the packs (backup objects) of a topic in order, with some read-ahead, and checks that they form the chain that the restore
 //! point names.
+//!
+//! A chain is the sequence of a topic's packs, in which each pack names the fingerprint (footer CRC) of the one before it. A span
+//! is a range of one partition's offsets in a pack.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -26,14 +29,15 @@ pub(crate) struct PackAccess<'a, E: Env> {
 pub(crate) struct ChainReader<'a, E: Env> {
     access: &'a PackAccess<'a, E>,
     chain: &'a TopicChain,
-    /// The packs that are not requested yet, the last first.
+    /// The numbers of the packs that have not been requested yet, in descending order.
     numbers: Vec<u64>,
     downloads: VecDeque<(u64, PackDownload)>,
     /// The fingerprint of the pack that was read last.
     print: Option<u32>,
     /// The offset up to which each partition is read.
     covered: Vec<i64>,
-    /// False after skipped packs. They may cover more offsets than their batches have.
+    /// False after packs were skipped to resume a restore. `covered` may then be too low, because a pack can cover offsets after
+    /// its last batch.
     is_covered_exact: bool,
     /// The partitions whose next offsets a damaged pack may have held.
     doubtful: Vec<bool>,
@@ -67,7 +71,7 @@ impl<'a, E: Env> ChainReader<'a, E> {
         }
     }
 
-    /// Begins after the first packs, whose batches end at these offsets.
+    /// Skips the first `packs` packs, to resume a restore. `ends` has the offset after their last batch in each partition.
     pub(crate) fn skip(&mut self, packs: usize, ends: impl Iterator<Item = i64>) {
         self.numbers.truncate(self.numbers.len().saturating_sub(packs));
         self.is_covered_exact = packs == 0;
@@ -158,7 +162,7 @@ impl<'a, E: Env> ChainReader<'a, E> {
         Ok((!lost.is_empty()).then_some(lost))
     }
 
-    /// The ends of the partitions that have no batch after the last damaged pack.
+    /// Reports the remaining offsets as lost for each partition that has no batch after the last damaged pack.
     fn lose_ends(&mut self) -> Vec<(usize, ChainPiece)> {
         let mut pieces = Vec::new();
         for (partition, own) in self.chain.partitions.iter().enumerate() {
@@ -175,7 +179,8 @@ impl<'a, E: Env> ChainReader<'a, E> {
         pieces
     }
 
-    /// The error for a damaged pack. Its own footer may be damaged, so those of the later packs tell what it held.
+    /// Builds the error for a damaged pack. The pack's own footer may be unreadable, so the lost offsets are derived from the
+    /// footers of the later packs.
     async fn refusal(&mut self) -> BackupResult<BackupError> {
         let requested = self.downloads.drain(..).map(|(number, _)| number);
         let later = Vec::from_iter(requested.chain(self.numbers.drain(..).rev()));

@@ -1,5 +1,7 @@
 //! Deletes what a backup no longer needs: it drops packs (objects with batches) from topics' chains, then deletes expired restore
 //! points, and then the packs that no restore point uses.
+//!
+//! A chain is the sequence of packs of one topic. A restore point is one state of the cluster, and lists the chain of each topic.
 
 use futures_util::future::join_all;
 use ottla_archive::chain::TopicChain;
@@ -10,7 +12,7 @@ use ottla_env::Env;
 use crate::error::{BackupError, BackupResult};
 use crate::vault::{BackupVault, PAGE_OBJECTS, READS_AT_ONCE};
 
-/// Takes the packs off the front of a chain whose records the topic has deleted.
+/// Drops packs from the front of a chain as long as the topic has deleted all of their records.
 pub(crate) async fn trim<E: Env>(vault: &BackupVault<E>, chain: &mut TopicChain) -> BackupResult {
     let mut count = 1;
     while !chain.packs.is_empty() {

@@ -1,5 +1,8 @@
 //! Makes restore points on a schedule, and reports to the brokers. The brokers show the reports in health checks and metrics, and
 //! the first broker allows only one writer per URL.
+//!
+//! A restore point is one state of the cluster in a backup; a full one copies every topic again. A writer is a process that adds
+//! restore points.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -27,7 +30,7 @@ struct BackupReporter<E: Env> {
     /// The report without its age, and the time of the newest restore point.
     state: Mutex<(BackupReport, Option<i64>)>,
     progress: BackupProgress,
-    /// The first broker's answer to the last report.
+    /// The first broker's response to the last report.
     status: watch::Sender<BackupStatus>,
 }
 
@@ -43,11 +46,11 @@ impl<E: Env> BackupSchedule<E> {
         BackupSchedule { writer, reporter }
     }
 
-    /// Lets the scheduled writer of the URL make the full restore point that this writer was to make. `None` if no point shall be
-    /// full, or if there is no such writer.
+    /// If this writer was asked for a full restore point, lets the URL's scheduled writer make it instead. Returns `None` if no
+    /// full restore point was asked for, or if there is no scheduled writer.
     ///
     /// # Errors
-    /// If that writer fails, or makes no progress.
+    /// If the scheduled writer fails, or makes no progress.
     pub async fn delegate_full_point(&mut self) -> BackupResult<Option<CreatedPoint>> {
         if !self.writer.options.is_full {
             return Ok(None);
@@ -76,7 +79,8 @@ impl<E: Env> BackupSchedule<E> {
             self.writer.expect_point();
         }
         let created = match self.writer.create().await {
-            // A broker that has just started learns of the scheduled writer with its next report.
+            // Another writer is active. Ask again, because a broker that has just started learns of the scheduled writer only from
+            // that writer's next report.
             Err(BackupError::Overtaken) => {
                 self.delegate_full_point().await?.ok_or(BackupError::Overtaken)?
             }
@@ -157,7 +161,7 @@ async fn make_points<E: Env>(
             Ok(created) => {
                 reporter.state.lock().1 = Some(created.head.time_ms);
                 tell(&created);
-                // The numbers begin anew in a store that was emptied.
+                // Restore point numbers start again from 1 in a store that was emptied.
                 if created.head.number <= last_full_point {
                     last_full_point = 0;
                 }

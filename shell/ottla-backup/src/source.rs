@@ -1,4 +1,5 @@
-//! The requests of a backup to its cluster. None is retried: after any failure the restore point begins with new metadata.
+//! The requests that a backup sends to its source cluster. None is retried here: after any failure, the caller starts the restore
+//! point again with fresh metadata.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ pub(crate) const EARLIEST: i64 = -2;
 /// The topics and leaders at one moment.
 pub(crate) struct SourceLayout {
     pub(crate) cluster: Arc<Cluster>,
-    /// The partitions of a topic follow each other.
+    /// All partitions with their leaders. The partitions of one topic are adjacent.
     pub(crate) places: Vec<SourcePlace>,
 }
 
@@ -132,7 +133,8 @@ pub(crate) fn by_leader(places: &[SourcePlace]) -> BTreeMap<i32, Vec<SourcePlace
     all
 }
 
-/// Asks all leaders at once. Unlike a fetch, this never gives an end below one that was committed.
+/// Sends ListOffsets to all leaders concurrently. Unlike a fetch, ListOffsets never returns an end offset below one that was
+/// already committed.
 pub(crate) async fn offsets<E: Env>(
     client: &Client<E>,
     places: &[SourcePlace],
@@ -184,7 +186,8 @@ async fn offsets_at<E: Env>(
     places.iter().map(found).collect()
 }
 
-/// Fetches from one leader without waiting for new records, also open and aborted transactions. The answers are in the order of `from`.
+/// Fetches from one leader without waiting for new records. Records of open and aborted transactions are included. The results are
+/// in the order of `from`.
 pub(crate) async fn fetch<E: Env>(
     client: &Client<E>,
     from: Vec<(SourcePlace, i64)>,
@@ -211,7 +214,7 @@ pub(crate) async fn fetch<E: Env>(
     Error::check(response.error_code, || "fetch".to_owned(), None)?;
     let mut answers = BTreeMap::new();
     for topic in response.responses {
-        // An answer has either the name or the id.
+        // A fetch response identifies a topic either by name or by id, depending on its version.
         let key = |index: i32| (topic.topic.clone(), topic.topic_id, index);
         answers.extend(topic.partitions.into_iter().map(|one| (key(one.partition_index), one)));
     }
@@ -225,7 +228,8 @@ pub(crate) async fn fetch<E: Env>(
     Ok(from.into_iter().map(answer).collect())
 }
 
-/// Calls one broker. `None` if it does not know the call, as Apache Kafka and Ottla before 0.4.0.
+/// Sends a backup call to one broker. Returns `None` if the broker does not support it, as is true of Apache Kafka and of Ottla
+/// before 0.4.0.
 pub(crate) async fn call<E: Env>(
     client: &Client<E>,
     (broker, lane): (i32, Lane),

@@ -1,4 +1,5 @@
-//! Decides whether a cluster may add to a backup, and with which retention.
+//! Decides whether a cluster may add restore points (saved states of the cluster) to an existing backup, and how long they are
+//! retained.
 
 use ottla_archive::expiry::{self, RetentionWish};
 use ottla_archive::point::BackupPoint;

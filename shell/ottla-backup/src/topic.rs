@@ -4,6 +4,8 @@
 //! The committed records are produced in order, so the n-th record of a partition gets offset n. A restore that was killed resumes
 //! at the target's end offsets. While the topic is unfinished, a marker group whose name contains the new topic's id exists, so a
 //! resumed restore never writes to any other topic.
+//!
+//! A restore point is one state of the cluster in a backup. The target is the cluster that receives the topic.
 
 use std::time::Duration;
 
@@ -124,7 +126,8 @@ pub async fn restore_topic<E: Env>(
         None => new_producer_id(client).await?,
     };
     if unfinished.is_some() && notes.is_none() {
-        // Release 0.4.0 has used a producer id of its own, so nothing rejects its last requests.
+        // A restore that release 0.4.0 began used another producer id, so its requests in flight would not be rejected as
+        // duplicates. Wait for them.
         vault.env.sleep(SETTLE).await;
     }
     let topic = match unfinished {
@@ -140,7 +143,7 @@ pub async fn restore_topic<E: Env>(
     loader.load(&mut reader, &mut schemas).await?;
     restored.losses.extend(reader.packs.losses());
     groups.set(client, (&point, &topic), &loader.translations, &mut restored).await?;
-    // The topic is not compacted yet, so it must have each record.
+    // Compare before the final settings are applied: compaction is still off, so the topic must have every record.
     loader.compare(&mut restored).await?;
     plan.finish(client, &mut restored).await?;
     schemas.compare(client, &mut restored).await?;

@@ -1,4 +1,7 @@
 //! Reads and writes the objects of one backup in the object store. Each call has a time limit and a few retries.
+//!
+//! The objects are restore points, which each describe one state of the cluster, and packs, which hold record batches. A head is
+//! the summary at the start of a restore point.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +31,7 @@ pub struct BackupVault<E: Env> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PointChoice {
     Newest,
-    /// The last one up to this time, in milliseconds since 1970.
+    /// The last restore point at or before this time, in milliseconds since 1970.
     At(i64),
     Number(u64),
 }
@@ -104,14 +107,14 @@ impl<E: Env> BackupVault<E> {
         Ok(low)
     }
 
-    /// Fails if there is none.
+    /// Lists the numbers of all restore points. Fails if there is none.
     pub(crate) async fn all_points(&self) -> BackupResult<Vec<u64>> {
         let numbers = self.points_after(0).await?;
         let none = || BackupError::NotFound(format!("{} has no backup; check the URL", self.url()));
         if numbers.is_empty() { Err(none()) } else { Ok(numbers) }
     }
 
-    /// Restore points are numbered from 1.
+    /// Lists the numbers of the restore points after `number`. They are numbered from 1, so 0 lists all.
     pub(crate) async fn points_after(&self, number: u64) -> BackupResult<Vec<u64>> {
         self.numbers(names::POINTS, (number > 0).then(|| names::point(number)), names::parse_point)
             .await
@@ -140,7 +143,7 @@ impl<E: Env> BackupVault<E> {
         }
     }
 
-    /// A page with fewer than [`PAGE_OBJECTS`] is the last.
+    /// Lists one page of objects. A page with fewer than [`PAGE_OBJECTS`] is the last.
     pub(crate) async fn page(
         &self,
         folder: &str,
@@ -152,7 +155,7 @@ impl<E: Env> BackupVault<E> {
         .await
     }
 
-    /// `None` if it has expired.
+    /// Reads the head of a restore point. Returns `None` if the restore point has been deleted.
     pub(crate) async fn head(&self, number: u64) -> BackupResult<Option<PointHead>> {
         let name = names::point(number);
         let bytes = self.get(&name, ObjectPart::Span(0..HEAD_BYTES_MAX), 0).await?;
@@ -161,7 +164,7 @@ impl<E: Env> BackupVault<E> {
             .transpose()
     }
 
-    /// `None` if it has expired.
+    /// Reads a restore point. Returns `None` if it has been deleted.
     pub(crate) async fn point(&self, number: u64) -> BackupResult<Option<BackupPoint>> {
         let name = names::point(number);
         let bytes = self.get(&name, ObjectPart::Whole, POINT_BYTES_USUAL).await?;
@@ -299,7 +302,7 @@ impl<T> Transfer<T> {
     }
 }
 
-/// Only a single large batch makes a pack larger.
+/// The maximum size of a pack. Only a single large batch can make a pack exceed it.
 pub(crate) const PACK_BYTES_MAX: usize = 16 << 20;
 /// S3 lists this many in one request.
 pub(crate) const PAGE_OBJECTS: usize = 1_000;

@@ -1,4 +1,4 @@
-//! Verifies a backup: reads every byte that its restore points use, once.
+//! Verifies a backup: reads each pack (object with record batches) that any restore point (saved state of the cluster) uses, once.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -70,7 +70,7 @@ pub async fn verify<E: Env>(
 }
 
 impl CheckedPacks {
-    /// Reads the packs that earlier restore points lack, and returns the faults of all in the chain.
+    /// Reads the topic's packs that were not read for an earlier restore point, and returns the faults of all its packs.
     async fn check<E: Env>(
         &mut self,
         vault: &BackupVault<E>,

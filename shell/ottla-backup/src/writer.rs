@@ -3,6 +3,9 @@
 //! Making a restore point takes four steps: copy until little is left, find consistent end offsets (the cut), copy the rest, and
 //! write the restore point. After a failure of the cluster the steps are repeated, and what was copied is kept. After any other
 //! failure all state is dropped and read from the store again.
+//!
+//! A restore point is one state of the cluster. Its records are in packs, which are objects with record batches. The packs of a
+//! topic form a chain, which each restore point extends. A full restore point starts new chains.
 
 use std::time::Duration;
 
@@ -41,11 +44,11 @@ pub struct BackupWriter<E: Env> {
     pub(crate) vault: BackupVault<E>,
     pub(crate) options: BackupOptions,
     progress: BackupProgress,
-    /// `None` after a failure.
+    /// The state that was read from the store or built since. It is `None` at first and after a failure.
     session: Option<WriterSession<E>>,
     /// The highest number of a restore point that this writer has seen.
     highest_number: u64,
-    /// Says that the store has lost objects, until a restore point has reported it.
+    /// A message that the store has lost objects. It is kept until a restore point has reported it.
     loss: Option<String>,
 }
 
@@ -60,7 +63,7 @@ pub struct CreatedPoint {
 
 struct WriterSession<E: Env> {
     newest: Option<BackupPoint>,
-    /// The highest number in the store. A damaged restore point may have it.
+    /// The highest restore point number in the store, even if that restore point is damaged.
     last_number: u64,
     copier: PackCopier<E>,
     finder: CutFinder,
@@ -108,8 +111,8 @@ impl<E: Env> BackupWriter<E> {
         Ok(self.session.insert(session).newest.as_ref().map(|point| point.head.time_ms))
     }
 
-    /// Notes that the store has had a restore point, so that an empty store is a loss. A full restore point is a deliberate new
-    /// start.
+    /// Notes that the store is known to have had a restore point, so that an empty store is reported as data loss. This does not
+    /// apply to a full restore point, which is a deliberate new start.
     pub(crate) fn expect_point(&mut self) {
         let is_empty = self.session.as_ref().is_none_or(|session| session.last_number == 0);
         if is_empty && !self.options.is_full {
@@ -131,7 +134,7 @@ impl<E: Env> BackupWriter<E> {
             .filter(|loss| self.vault.env.wall_ms().saturating_sub(loss.time_ms) < shown_ms)
     }
 
-    /// Lets the next restore point copy every topic again, or go on with the chains of the store.
+    /// Sets whether the next restore point copies every topic again, or continues the chains in the store.
     pub(crate) fn set_full(&mut self, is_full: bool) {
         self.options.is_full = is_full;
         self.session = None;
@@ -215,7 +218,8 @@ impl<E: Env> BackupWriter<E> {
         Ok(found.into_iter().eq(first.max(1)..=last))
     }
 
-    /// Reads the newest restore point. Only a full backup may skip a damaged one, because it may really be of a later release.
+    /// Reads the newest restore point. Only a full backup may skip one that seems damaged, because a later release may have written
+    /// it.
     pub(crate) async fn newest_of(&self, numbers: &[u64]) -> BackupResult<Option<BackupPoint>> {
         for number in numbers.iter().rev() {
             match self.vault.point(*number).await {
@@ -264,8 +268,9 @@ impl<E: Env> BackupWriter<E> {
         Ok(CreatedPoint { head, pause, fault })
     }
 
-    /// Only attempts without progress count against the limits. An attempt that has copied much, or has found further topics that
-    /// need a full copy, is progress. A slow attempt is no failure, however long a quota makes it.
+    /// Makes a restore point, with retries. Only attempts without progress count against the retry limits. An attempt has made
+    /// progress if it has copied much, or has found further topics that need a full copy. A slow attempt is not a failure, however
+    /// long a quota makes it.
     async fn take_point_with_retries(
         &self,
         session: &mut WriterSession<E>,
@@ -304,7 +309,7 @@ impl<E: Env> BackupWriter<E> {
         }
     }
 
-    /// Lets the next restore point copy the topics again that lack packs.
+    /// Finds the topics that have lost packs, and makes the next restore point copy them in full again.
     async fn replace_lost_packs(&self, session: &mut WriterSession<E>) -> BackupResult {
         session.points_until_pack_check = session.points_until_pack_check.saturating_sub(1);
         let is_due = session.points_until_pack_check == 0 && !self.options.is_full;
@@ -381,7 +386,8 @@ impl<E: Env> BackupWriter<E> {
         Ok((point, cut.pause))
     }
 
-    /// Decides which chains go on, and copies up to the current end offsets. Returns the bytes.
+    /// Decides which chains are continued and which start again, and copies up to the current end offsets. Returns the number of
+    /// copied bytes.
     async fn catch_up(
         &self,
         session: &mut WriterSession<E>,
@@ -489,8 +495,10 @@ impl<E: Env> BackupWriter<E> {
 ///
 /// The log cleaner may remove a key and its tombstone between two restore points. The backup still has the key, and a restore would
 /// bring it back. `delete.retention.ms` does not rule that out, because it may have been lower for a while. So any missing offset
-/// after the last restore point starts a new full copy. Only a copy that a killed backup process has begun trusts that setting: it
-/// meets the gaps of earlier cleanings all the way, and could never finish otherwise.
+/// after the last restore point starts a new full copy.
+///
+/// That setting is trusted only when resuming the full copy of a killed backup process. Such a copy keeps meeting offsets that
+/// earlier compactions have removed, and could never finish otherwise.
 fn review(
     topic: &mut TopicCopy,
     settings: &DescribedSettings,

@@ -1,5 +1,8 @@
 //! The calls that the backup tool makes to a broker (ADR 56). They are sent in a tagged field of DescribeCluster, which Apache
 //! Kafka ignores, and need CLUSTER_ACTION.
+//!
+//! A restore point is one state of the cluster in a backup. A writer is a backup process, which adds restore points to the object
+//! store at a URL and reports its state to the brokers.
 
 use std::time::Duration;
 
@@ -14,23 +17,24 @@ pub const BACKUP_HOLD_MAX: Duration = Duration::from_secs(1);
 /// operator must have time to see the report.
 pub const BACKUP_LOSS_SHOWN_FOR: Duration = Duration::from_secs(24 * 3600);
 
-/// The beginning of the note in which a node names the age of a backup.
+/// The start of the health note in which a node reports the age of the newest restore point.
 pub const BACKUP_NOTE: &str = "the newest backup is ";
 
 /// One call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupCall {
-    /// Delays new commits of transactions for this time, and answers once those under way are decided. Zero ends it.
+    /// Delays new transaction commits for this time, and responds once the commits in progress are decided. A time of zero ends the
+    /// delay.
     Hold(Duration),
     /// Asks for the metadata records that describe no node and no partition. Each has its length (int32) in front.
     Settings,
-    /// Reports the state of a backup. The answer is the byte 0 if another backup process already writes to the URL, and otherwise a
-    /// [`BackupStatus`]. Release 0.4.0 answers with the byte 1 instead.
+    /// Reports the state of a backup. The response is the byte 0 if another backup process already writes to the URL, and otherwise
+    /// a [`BackupStatus`]. Release 0.4.0 answers with the byte 1 instead.
     Report(BackupReport),
     /// Asks for the ids of the data directories of all registered brokers. Each has 16 bytes.
     Directories,
     /// Asks the scheduled backup process of a URL for a full restore point with a number above `after`. The request expires unless
-    /// it is repeated. The answer is a [`BackupStatus`].
+    /// it is repeated. The response is a [`BackupStatus`].
     FullPoint { url: Str, after: u64 },
     /// Asks for the [`BrokerProcesses`].
     Processes,
@@ -47,7 +51,7 @@ pub struct BrokerProcesses {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BrokerProcess {
     pub incarnation_id: Uuid,
-    /// The offset of its registration in the metadata log.
+    /// The broker epoch: the offset of the process's registration in the metadata log.
     pub epoch: i64,
     pub is_fenced: bool,
 }
@@ -64,7 +68,8 @@ pub struct BackupReport {
     pub every: Duration,
     /// The age of the newest restore point.
     pub age: Option<Duration>,
-    /// The reason why the last attempt has failed, or empty. After a single restore point it only says what the store has lost.
+    /// The reason why the last attempt has failed, or empty. A process that makes a single restore point uses it only to report
+    /// objects that the store has lost.
     pub fault: Str,
     /// The bytes that this writer has copied, and the number of its attempts that have failed.
     pub copied_bytes: u64,
@@ -99,7 +104,7 @@ impl BackupStatus {
         out.into_bytes()
     }
 
-    /// `None` for an answer of release 0.4.0.
+    /// Decodes a broker's response. Returns `None` for a response of release 0.4.0.
     pub fn decode(answer: Bytes) -> Option<BackupStatus> {
         let mut input = Decoder::new(answer);
         input.i8("is chosen").ok()?;
@@ -183,7 +188,7 @@ impl BackupCall {
         BackupBytes::field(data.into())
     }
 
-    /// `None` if the broker does not know the call.
+    /// Finds the broker's reply among the tagged fields of a response. `None` if the broker does not know the call.
     pub fn answer_among(fields: &[RawTaggedField]) -> Option<Bytes> {
         BackupBytes::among(fields).map(Bytes::copy_from_slice)
     }
@@ -202,7 +207,7 @@ impl BackupCall {
                 age: time(input)?,
                 url: input.string("url", false)?.detach(),
                 fault: input.string("fault", false)?.detach(),
-                // A writer of release 0.4.0 ends its report before these.
+                // A report from release 0.4.0 lacks these fields.
                 copied_bytes: input.i64("copied bytes").unwrap_or(0).cast_unsigned(),
                 failures: input.i64("failures").unwrap_or(0).cast_unsigned(),
             })),

@@ -30,7 +30,7 @@ pub struct BearerLogin {
 #[derive(Clone, PartialEq)]
 enum BearerSource {
     Caller(TokenFunction),
-    /// Another program keeps the file current, so each login reads it.
+    /// A file with a token. Another program keeps it current, so each login reads it.
     File(IssuerUrl),
     /// The client credentials grant (RFC 6749, section 4.4).
     Issuer {
@@ -112,7 +112,7 @@ impl BearerLogin {
         Ok(BearerLogin { source, extensions: options("extension_"), held: Arc::default() })
     }
 
-    /// The message of a login.
+    /// Builds the client's SASL message for a login.
     pub(crate) async fn message<E: Env>(&self, env: &E) -> Result<Vec<u8>> {
         Ok(oauth::message(&self.token(env).await?, &self.extensions))
     }
@@ -147,7 +147,8 @@ impl BearerLogin {
         Ok(token.trim().to_owned())
     }
 
-    /// Stops using a token that a broker has refused: the issuer may have withdrawn its key.
+    /// Notes that a broker has rejected the token, so that a new one is requested within a few seconds. The issuer may have
+    /// withdrawn its key.
     pub(crate) async fn refused(&self, wall_ms: i64) {
         /// Limits the rate of token requests if brokers reject every token.
         const PAUSE_MS: i64 = 5000;

@@ -1,6 +1,8 @@
 //! The connection to a whole cluster: one connection per broker, metadata, coordinators and retries.
 //!
 //! Producer, consumer and admin are built on this module. It knows nothing of them.
+//!
+//! A lane selects one of several connections to the same broker, so that a slow request does not delay others.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -66,8 +68,8 @@ enum ConnectionPeer {
     Broker { id: i32, address: String },
 }
 
-/// Selects one of several connections to a broker. The answers on a connection arrive in order, so a request that waits
-/// long must not share it with urgent ones.
+/// Selects one of several connections to a broker. The responses on a connection arrive in order, so a request that waits long must
+/// not share it with urgent ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Lane(pub u64);
 
@@ -189,11 +191,10 @@ impl<E: Env> Client<E> {
         self.inner.cluster.lock().cluster.clone()
     }
 
-    /// Sends a request and waits for the answer, without retries. `patience` is the time that the broker was asked to
-    /// wait.
+    /// Sends a request and waits for the response, without retries. `patience` is the time that the broker was asked to wait.
     ///
     /// # Errors
-    /// If there is no answer. Error codes in the answer are not checked.
+    /// If there is no response. Error codes in the response are not checked.
     pub async fn call<R: Request>(
         &self,
         target: Target,
@@ -225,9 +226,8 @@ impl<E: Env> Client<E> {
         self.connection(target, Lane::default()).await?.version_of::<R>()
     }
 
-    /// Sends a request on the default lane. Retries it within the API timeout while there is no answer, or while
-    /// `verdict` finds a retriable error in it. Before a retry at the controller, the metadata is requested again to
-    /// find a new controller.
+    /// Sends a request on the default lane. Retries it within the API timeout while there is no response, or while `verdict` finds
+    /// a retriable error in it. Before a retry at the controller, the metadata is requested again to find a new controller.
     ///
     /// # Errors
     /// The last error.
@@ -312,7 +312,7 @@ impl<E: Env> Client<E> {
             let answered = self.request_metadata(Some(names), create).await;
             match answered.and_then(|cluster| check_topics(&cluster, names).map(|()| cluster)) {
                 Ok(cluster) => return Ok(cluster),
-                // Without `create`, waiting does not help against a missing topic.
+                // Without `create`, a missing topic will not appear, so do not retry.
                 Err(error)
                     if !create && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
                 {
@@ -383,7 +383,7 @@ impl<E: Env> Client<E> {
         self.request_topics(Some(ids.iter().map(topic).collect()), false).await
     }
 
-    /// Requests metadata, without retries. With an empty list the answer contains only brokers.
+    /// Requests metadata, without retries. With an empty list the response contains only brokers.
     pub(crate) async fn request_metadata(
         &self,
         topics: Option<&[Str]>,
@@ -414,7 +414,8 @@ impl<E: Env> Client<E> {
         Error::check(response.error_code, || "learn of the cluster".to_owned(), None)?;
         let now = self.inner.env.now();
         let mut known = self.inner.cluster.lock();
-        // Updates in place unless a caller still holds the old state. Copying all known topics for each new one would be too slow.
+        // This updates the metadata in place, unless a caller still holds the old state. Copying all known topics for each new one
+        // would be too slow.
         let cluster = Arc::make_mut(&mut known.cluster);
         if is_complete {
             cluster.topics.clear();

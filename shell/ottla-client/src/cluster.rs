@@ -37,7 +37,7 @@ impl Broker {
 pub struct Partition {
     /// The partition's number in its topic, from 0.
     pub index: i32,
-    /// -1 if there is none.
+    /// The node id of the leader; -1 if there is none.
     pub leader: i32,
     /// Rises with each change of the leader; -1 if the broker does not report it.
     pub leader_epoch: i32,
@@ -66,7 +66,7 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
 }
 
-/// Metadata of a cluster, as of the last answers.
+/// Metadata of a cluster, as of the last responses.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Cluster {
     /// `None` until a broker has reported the id.
@@ -80,16 +80,16 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates the metadata from one answer.
+    /// Creates the metadata from one response.
     pub fn from_response(response: MetadataResponse) -> Cluster {
         let mut cluster = Cluster::default();
         cluster.update(response);
         cluster
     }
 
-    /// Updates the metadata with an answer. Replaces all brokers and the topics in the answer; other topics stay. A
-    /// partition also stays if it is known with a later leader epoch: the broker that answered may have outdated
-    /// metadata, and may even believe that it is still the leader (KIP-320).
+    /// Updates the metadata with a response. Replaces all brokers and the topics in the response; other topics stay. A partition
+    /// also stays if it is known with a later leader epoch: the broker that answered may have outdated metadata, and may even
+    /// believe that it is still the leader (KIP-320).
     pub(crate) fn update(&mut self, response: MetadataResponse) {
         self.cluster_id = response.cluster_id;
         self.controller_id = response.controller_id;
@@ -209,7 +209,7 @@ mod tests {
         let (one, other) = (Uuid::from_random([1; 16]), Uuid::from_random([2; 16]));
         let mut cluster = Cluster::default();
         cluster.update(answer(one, &[(1, 3), (1, 3)]));
-        // This answer comes from a broker with outdated metadata.
+        // This response comes from a broker with outdated metadata.
         cluster.update(answer(one, &[(2, 2), (2, 4)]));
         assert_eq!(cluster.leader("t", 0), Some((1, 3)));
         assert_eq!(cluster.leader("t", 1), Some((2, 4)));

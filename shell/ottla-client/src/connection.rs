@@ -1,4 +1,4 @@
-//! One connection to one broker. Requests are pipelined, and answers are matched by their correlation id.
+//! One connection to one broker. Requests are pipelined, and responses are matched by their correlation id.
 //!
 //! Each direction has its own task, so a cancelled call never leaves half a frame behind. A failed connection stays
 //! failed: the caller must open another one. It never retries.
@@ -47,7 +47,7 @@ pub struct Connection<E: Env> {
     spent_at: Option<MonoTime>,
 }
 
-/// The callers that wait for answers, or the reason why there will be none.
+/// The callers that wait for responses, or the reason why there will be none.
 struct ResponseWaiters {
     state: Mutex<WaitingState>,
     /// Set when the connection has failed. The writer stops then.
@@ -61,7 +61,7 @@ struct WaitingState {
     failed: Option<Error>,
 }
 
-/// Most requests queued for the writer. Further callers wait.
+/// The maximum number of requests queued for the writer. Further callers wait.
 const FRAMES_QUEUED_MAX: usize = 64;
 /// Room for the header and the small fields of a usual request.
 const REQUEST_BYTES: usize = 256;
@@ -125,7 +125,7 @@ impl<E: Env> Connection<E> {
             match env.connect(socket).await {
                 Ok(stream) => {
                     let connection = match &security.tls {
-                        // Boxed, because a handshake is large and would be part of every caller's future.
+                        // Box the TLS handshake's future, because it is large and would otherwise be part of every caller's future.
                         Some(tls) => {
                             Box::pin(Self::encrypted(env, (address, host), stream, options, tls))
                                 .await?
@@ -212,7 +212,8 @@ impl<E: Env> Connection<E> {
             let began = self.env.now();
             let session_ms =
                 u32::try_from(Box::pin(self.log_in(security)).await?).ok().filter(|ms| *ms > 0);
-            // Java renews a session at 85 % of its lifetime at the earliest.
+            // Stop using the connection before its SASL session expires. Kafka's Java client renews a session at 85 % of its
+            // lifetime at the earliest.
             self.spent_at =
                 session_ms.map(|ms| began + Duration::from_millis(ms.into()) * 85 / 100);
         }
@@ -258,8 +259,8 @@ impl<E: Env> Connection<E> {
         self.versions.transaction_version
     }
 
-    /// Sends a request in the newest common version and waits for its answer. The time limit is the request timeout
-    /// plus `patience`, the time that the broker was asked to wait.
+    /// Sends a request in the newest common version and waits for its response. The time limit is the request timeout plus
+    /// `patience`, the time that the broker was asked to wait.
     ///
     /// # Errors
     /// If there is no common version, the connection fails, or the time limit passes. A timeout closes the connection.
@@ -267,7 +268,8 @@ impl<E: Env> Connection<E> {
         self.call_in_turn(request, self.version_of::<R>()?, patience, None).await
     }
 
-    /// Like [`Connection::call`], and also returns the frame of the answer, which all records in it keep in memory.
+    /// Like [`Connection::call`], but also returns the response's frame. The records in the response share that buffer, and keep it
+    /// in memory.
     #[doc(hidden)]
     pub async fn call_with_frame<R: Request>(
         &self,
@@ -306,7 +308,7 @@ impl<E: Env> Connection<E> {
         self.decode::<R>(body, version)
     }
 
-    /// Queues a frame and waits for its answer. Not generic over the request, so that it is compiled once.
+    /// Queues a frame and waits for its response. Not generic over the request, so that it is compiled once.
     async fn exchange(
         &self,
         name: &str,
@@ -337,7 +339,7 @@ impl<E: Env> Connection<E> {
         self.waiting.arrived_bytes.load(Ordering::Relaxed)
     }
 
-    /// Sends a request that has no answer (produce with acks 0).
+    /// Sends a request that has no response (produce with acks 0).
     pub(crate) async fn send_only<R: Request>(&self, request: &R) -> Result<()> {
         let version = self.version_of::<R>()?;
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
@@ -367,7 +369,7 @@ impl<E: Env> Connection<E> {
         error
     }
 
-    /// Queues a request. Its answer comes through the receiver: all bytes after the length field.
+    /// Queues a request. Its response comes through the receiver: all bytes after the length field.
     async fn send<R: Request>(
         &self,
         request: &R,
@@ -463,7 +465,7 @@ impl ResponseWaiters {
         Ok(())
     }
 
-    /// Hands an answer to its caller. If the caller has gone, the answer is dropped.
+    /// Hands a response to its caller. If the caller has gone, the response is dropped.
     fn deliver(&self, correlation: i32, body: Bytes) {
         if let Some(reply) = self.state.lock().callers.remove(&correlation) {
             let _ = reply.send(Ok(body));
@@ -492,7 +494,7 @@ fn tls_refused(address: &str, reason: &str) -> Error {
     Error::Invalid(format!("the TLS handshake with {address} failed: {reason}"))
 }
 
-/// The error of a read or a write. Either may be the first to learn that the broker has refused our certificate.
+/// Converts the error of a read or a write. Either may be the first to show that the broker has rejected the client's certificate.
 fn connection_lost(address: &str, error: &std::io::Error) -> Error {
     if let Some(reason) = certificate_refusal(error) {
         return tls_refused(address, reason);

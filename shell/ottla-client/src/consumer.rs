@@ -61,13 +61,13 @@ pub struct ConsumerOptions {
     pub assignors: Vec<Assignor>,
     /// A broker delays its response until it has this many bytes, or until `fetch_max_wait` has passed.
     pub fetch_min_bytes: i32,
-    /// The most bytes in one fetch response. A larger first batch is still returned.
+    /// The maximum number of bytes in one fetch response. A larger first batch is still returned.
     pub fetch_max_bytes: i32,
-    /// The most bytes of one partition in a fetch response (`max.partition.fetch.bytes`).
+    /// The maximum number of bytes of one partition in a fetch response (`max.partition.fetch.bytes`).
     pub partition_max_bytes: i32,
     /// The longest time that a broker waits for `fetch_min_bytes`.
     pub fetch_max_wait: Duration,
-    /// Most records that one poll returns.
+    /// The maximum number of records that one poll returns.
     pub poll_records_max: usize,
     /// The consumer's rack (`client.rack`). Empty if it has none.
     pub rack: Str,
@@ -278,7 +278,7 @@ impl<E: Env> Consumer<E> {
     /// Commits the positions: all records that polls have returned.
     ///
     /// # Errors
-    /// The coordinator's answer. ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID and REBALANCE_IN_PROGRESS mean that other
+    /// The error that the coordinator returns. ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID and REBALANCE_IN_PROGRESS mean that other
     /// members may read these partitions already: poll again.
     pub async fn commit(&mut self) -> Result<()> {
         let offsets = self.uncommitted();
@@ -348,7 +348,7 @@ impl<E: Env> Consumer<E> {
     /// Reads the group's committed offsets in these partitions.
     ///
     /// # Errors
-    /// The coordinator's answer.
+    /// The error that the coordinator returns.
     pub async fn committed(
         &self,
         partitions: &[TopicPartition],

@@ -15,21 +15,21 @@ pub enum Error {
         /// The cause, for people to read.
         reason: String,
     },
-    /// The connection was lost before the answer arrived.
+    /// The connection was lost before the response arrived.
     Disconnected {
         /// The peer's address, as "host:port".
         address: String,
         /// The cause, for people to read.
         reason: String,
     },
-    /// No answer, or no successful one, within the time limit.
+    /// No response, or no successful one, within the time limit.
     Timeout {
         /// The operation that failed, as a phrase for the error text.
         doing: String,
         /// The time limit that has passed.
         after: Duration,
     },
-    /// The peer's answer is not valid in Kafka's protocol.
+    /// The peer's response is not valid in Kafka's protocol.
     Protocol {
         /// The peer's address, as "host:port".
         address: String,
@@ -83,7 +83,7 @@ impl Error {
         if code == 0 { Ok(()) } else { Err(Error::answer(code, doing(), message)) }
     }
 
-    /// Kafka's error code, if that was the answer.
+    /// Kafka's error code, if that was the response.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Error::Answer { code, .. } => Some(*code),

@@ -30,7 +30,7 @@ pub enum NextRecord {
 }
 
 impl NextRecord {
-    /// The answer to the question about the offset `asked`.
+    /// Builds the partition's ListOffsets response for a request about the offset `asked`.
     pub fn answer(self, partition_index: i32, asked: i64) -> ListOffsetsPartitionResponse {
         let mut answer = ListOffsetsPartitionResponse {
             partition_index,

@@ -16,9 +16,9 @@ use web::WebEndpoint;
 use crate::web::WebAddress;
 
 pub const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
-/// Shorter than the ten seconds that clients wait for a login.
+/// The time limit for fetching a document. It is shorter than the ten seconds that clients wait for a login.
 const FETCH_MAX: Duration = Duration::from_secs(8);
-/// Most characters of an issuer's error that are shown.
+/// The maximum number of characters of an issuer's error that are shown.
 const COMPLAINT_CHARACTERS_MAX: usize = 500;
 
 /// A URL of the scheme file, http or https.
@@ -56,7 +56,7 @@ impl IssuerUrl {
     /// Returns the status and the document. With `post`, sends that `Authorization` header and that form.
     ///
     /// # Errors
-    /// If there is no complete answer in time.
+    /// If there is no complete response in time.
     pub async fn fetch<E: Env>(
         &self,
         env: &E,
@@ -91,7 +91,7 @@ impl fmt::Display for IssuerUrl {
     }
 }
 
-/// The status of an answer, and the issuer's own error (RFC 6749, section 5.2) without the `secrets` that it may repeat.
+/// The status of a response, and the issuer's own error (RFC 6749, section 5.2) without the `secrets` that it may repeat.
 pub fn complaint(status: u16, body: &[u8], secrets: &[String]) -> String {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     let fields = ["error", "error_description", "errorCode", "errorSummary"];

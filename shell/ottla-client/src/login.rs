@@ -26,7 +26,7 @@ impl LoginMechanism {
         }
     }
 
-    /// `None` for PLAIN.
+    /// The SCRAM variant of this mechanism. `None` for PLAIN.
     pub(crate) fn scram(self) -> Option<ScramMechanism> {
         match self {
             LoginMechanism::Plain => None,

@@ -14,7 +14,7 @@ pub struct ClientOptions {
     pub topics_by_id: bool,
     /// Time limit for opening a connection, including name resolution and version negotiation.
     pub connect_timeout: Duration,
-    /// Time limit for one answer. When it passes, the connection is closed.
+    /// Time limit for one response. When it passes, the connection is closed.
     pub request_timeout: Duration,
     /// Time limit for a call with all its retries.
     pub api_timeout: Duration,

@@ -37,7 +37,7 @@ use link::TransactionLink;
 /// Number of replicas that must have a record before it is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acks {
-    /// None: the producer does not wait for an answer, and offsets stay unknown.
+    /// None: the producer does not wait for a response, and offsets stay unknown.
     None,
     /// The leader.
     Leader,
@@ -55,12 +55,13 @@ pub struct ProducerOptions {
     pub idempotent: bool,
     /// Longest time that a record waits for others in its batch.
     pub linger: Duration,
-    /// Most bytes in a batch, before compression. A larger record is sent alone. A batch that is too large for its topic
-    /// is split.
+    /// The maximum number of bytes in a batch, before compression. A larger record is sent alone. A batch that is too large for its
+    /// topic is split.
     pub batch_bytes: usize,
-    /// Most bytes in a record and in a request.
+    /// The maximum number of bytes in a record and in a request.
     pub request_bytes_max: usize,
-    /// Most bytes of records in memory. [`Producer::send`] waits while they are in use. A larger record takes them all.
+    /// The maximum number of bytes of records in memory. [`Producer::send`] waits while the buffer is full. A record that is larger
+    /// than the buffer takes all of it.
     pub buffer_bytes: usize,
     /// The codec with which each batch is compressed.
     pub compression: Compression,
@@ -68,7 +69,7 @@ pub struct ProducerOptions {
     pub compression_level: Option<i32>,
     /// A record that is not acknowledged within this time has failed.
     pub delivery_timeout: Duration,
-    /// Most batches of one partition in flight.
+    /// The maximum number of batches of one partition in flight.
     pub in_flight_max: usize,
 }
 
@@ -188,7 +189,8 @@ struct ProducerShared<E: Env> {
     options: ProducerOptions,
     lane: Lane,
     state: Mutex<Accumulator>,
-    /// By leader: completes when the last request to it is queued on the connection.
+    /// For each leader, a channel that completes when the latest request to it has been queued on the connection. The next request
+    /// waits for it, so that requests stay in order.
     turns: Mutex<BTreeMap<i32, oneshot::Receiver<()>>>,
     memory: Arc<Semaphore>,
     /// Topics whose leaders are being requested. Each topic is requested only once at a time.

@@ -3,6 +3,9 @@
 //! Only the first batch of a partition in a transaction is retried. Later batches are never retried: any failure ends the writer,
 //! and its successor aborts the transaction. So they can be pipelined beyond the five batches that a broker remembers for
 //! deduplication.
+//!
+//! A request can hold only one batch per partition. So batches are sent in waves, each of which has the next batch of every
+//! partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -53,7 +56,7 @@ pub(crate) struct NumberedBatch {
 pub(crate) struct WaveSender<'a, E: Env> {
     pub(crate) client: &'a Client<E>,
     pub(crate) lane: Lane,
-    /// `None` outside of transactions.
+    /// The connection to the transaction coordinator. `None` outside of transactions.
     pub(crate) link: Option<&'a TransactionLink<E>>,
     pub(crate) patience: Duration,
 }
@@ -207,7 +210,7 @@ impl<E: Env> BatchRelay<E> {
 }
 
 impl<E: Env> WaveSender<'_, E> {
-    /// Sends one request for each wave and leader, without waiting for the answers in between.
+    /// Sends one request for each wave and leader, without waiting for the responses in between.
     pub(crate) async fn send(
         &self,
         waves: &[Vec<NumberedBatch>],
@@ -230,7 +233,7 @@ impl<E: Env> WaveSender<'_, E> {
         let mut connections = BTreeMap::new();
         let mut calls = Vec::new();
         for ((_, leader), batches) in &requests {
-            // A new connection in the middle would let later batches overtake lost ones.
+            // Use one connection per leader for all waves. After a reconnect, later batches could overtake batches that were lost.
             if !connections.contains_key(leader) {
                 let opened = self.client.connection(Target::Broker(*leader), self.lane).await?;
                 connections.insert(*leader, opened);
@@ -291,7 +294,7 @@ impl From<Error> for RelayFailure {
     }
 }
 
-/// Notes the offsets of all written batches, and returns the failure of the first other one.
+/// Stores the base offsets of the batches that were written, and returns the error of the first batch that was not.
 fn note_offsets(
     batches: &[&NumberedBatch],
     response: &ProduceResponse,
@@ -321,7 +324,7 @@ fn note_offsets(
     outcome
 }
 
-/// The bit in a batch's attributes.
+/// The bit in a batch's attributes that marks it as transactional.
 const TRANSACTIONAL: i16 = 1 << 4;
-/// The place of a batch's CRC. It covers all that follows.
+/// The byte range of a batch's CRC. The CRC covers all bytes after it.
 const CRC: std::ops::Range<usize> = 17..21;

@@ -12,11 +12,11 @@ use crate::login::{Login, LoginMechanism};
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct ClientSecurity {
-    /// For SSL and SASL_SSL.
+    /// The TLS settings, for SSL and SASL_SSL.
     pub tls: Option<ClientTls>,
-    /// For SASL_PLAINTEXT and SASL_SSL.
+    /// A login with a password, for SASL_PLAINTEXT and SASL_SSL.
     pub login: Option<Login>,
-    /// For the same protocols, in place of `login`.
+    /// A login with a token, for SASL_PLAINTEXT and SASL_SSL. It is used in place of `login`.
     pub token: Option<TokenLogin>,
 }
 

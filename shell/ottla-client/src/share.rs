@@ -38,15 +38,16 @@ use session::LeaderSession;
 pub struct ShareConsumerOptions {
     /// The id of the share group.
     pub group: Str,
-    /// Most records that one fetch asks for.
+    /// The maximum number of records that one fetch asks for.
     pub poll_records_max: usize,
     /// Whether a poll may return more records than `poll_records_max`.
     pub acquire_mode: ShareAcquireMode,
-    /// The most bytes in one fetch response. A larger first batch is still returned.
+    /// The maximum number of bytes in one fetch response. A larger first batch is still returned.
     pub fetch_max_bytes: i32,
     /// Longest wait of a fetch. An acknowledgement for the same broker waits until the fetch has ended.
     pub fetch_max_wait: Duration,
-    /// After this long without a poll or a commit, the member leaves its partitions to the others until the next one.
+    /// After this long without a poll or a commit, the member leaves its partitions to the other members until it polls or commits
+    /// again.
     pub idle_max: Duration,
     /// The member's rack (`client.rack`), which is reported to the coordinator.
     pub rack: Option<Str>,
@@ -89,19 +90,20 @@ pub struct ShareConsumer<E: Env> {
     lane: Lane,
     membership: ShareMembership<E>,
     sessions: BTreeMap<i32, LeaderSession<E>>,
-    /// Acquired, and not handed out yet.
+    /// The records that were acquired and not yet returned to the application.
     records: VecDeque<LockedRecord>,
     outcomes: VecDeque<AckOutcome>,
-    /// For the next poll.
+    /// An error that the next poll returns.
     failure: Option<Error>,
-    /// At most one answer for each session and one with metadata are under way.
+    /// The results of finished requests. The channel is unbounded, but holds at most one result for each session and one for
+    /// metadata.
     answers: mpsc::UnboundedReceiver<ShareAnswer<E>>,
     answer_sender: mpsc::UnboundedSender<ShareAnswer<E>>,
     metadata: MetadataNeed,
     /// The broker that was last asked for records, and the number of fetches in a row that brought none.
     last_asked: i32,
     empty_fetches: usize,
-    /// Source of the numbers of sessions and locks.
+    /// The counter from which sessions and locks get their numbers.
     serial: u64,
     lock_duration: Option<Duration>,
 }
@@ -154,7 +156,7 @@ impl<E: Env> ShareConsumer<E> {
         self.membership.member_id()
     }
 
-    /// How long a lock lasts, as the last answer with records said. Renew a record well within this time.
+    /// How long a lock lasts, as the last response with records said. Renew a record well within this time.
     pub fn lock_duration(&self) -> Option<Duration> {
         self.lock_duration
     }
@@ -243,11 +245,11 @@ impl<E: Env> ShareConsumer<E> {
         self.queue(record, ShareAck::Renew);
     }
 
-    /// Sends all acknowledgements and waits for the leaders. Returns one outcome for each acknowledgement since the last
-    /// commit, also for those that a poll has sent; of those it keeps the last 100,000.
+    /// Sends all acknowledgements and waits for the leaders. Returns one outcome for each acknowledgement since the last commit.
+    /// That includes the acknowledgements that polls have sent, of which the last 100,000 outcomes are kept.
     ///
-    /// A record whose outcome is an error may be delivered again. A lock ends with the connection and with the leader, so
-    /// no retry could help.
+    /// A record whose outcome is an error may be delivered again. A lock is lost with the connection or the leader, so a retry
+    /// could not help.
     #[must_use = "an acknowledgement that is not confirmed may not have counted"]
     pub async fn commit(&mut self) -> Vec<AckOutcome> {
         self.membership.note_activity();

@@ -1,4 +1,4 @@
-//! Requests whose answers may need minutes on a slow link. A broker sends a whole batch, whatever size a fetch asks for.
+//! Requests whose responses may need minutes on a slow link. A broker sends a whole batch, whatever size a fetch asks for.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -39,5 +39,5 @@ impl<E: Env> Client<E> {
 
 /// How often the connection is checked for progress within one request timeout.
 const CHECKS: u32 = 6;
-/// Enough for 20 MB at 50 kbit/s.
+/// The overall time limit for a response. It is enough for 20 MB at 50 kbit/s.
 const ANSWER_MAX: Duration = Duration::from_secs(3600);

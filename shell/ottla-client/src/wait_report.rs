@@ -34,7 +34,8 @@ pub enum WaitCause {
 pub struct WaitReport {
     /// Microseconds on the broker's monotonic clock.
     pub clock_micros: u64,
-    /// For each side: all requests, those that were timed, and the microseconds of work on those.
+    /// For produce and for fetch: the number of requests, the number of those that were timed, and the microseconds of work on the
+    /// timed ones.
     pub requests: [[u64; 3]; 2],
     /// Microseconds, summed over all connections. A wait in progress counts up to the time of the report.
     pub waits: BTreeMap<(WaitSide, WaitCause), u64>,
@@ -51,7 +52,7 @@ fn causes(node: i32) -> [WaitCause; 7] {
 }
 
 impl WaitReport {
-    /// The tagged field of the answer.
+    /// The tagged field of the response.
     pub fn field(&self) -> RawTaggedField {
         let waits = self.waits.iter().filter_map(|(&(side, cause), &micros)| {
             let node = if let WaitCause::Replica(id) = cause { id } else { -1 };
@@ -66,7 +67,7 @@ impl WaitReport {
         .field()
     }
 
-    /// The report among the tagged fields of an answer. `None` if it is missing or damaged.
+    /// The report among the tagged fields of a response. `None` if it is missing or damaged.
     pub fn among(fields: &[RawTaggedField]) -> Option<WaitReport> {
         let WaitCounts { clock_micros, requests, waits } = WaitCounts::among(fields)?;
         let waits = waits.into_iter().filter_map(|wait| {

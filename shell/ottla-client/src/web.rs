@@ -31,7 +31,7 @@ pub fn request(method: &Method, authority: &str, target: &str) -> Builder {
 /// Connects to the first address of `host` that accepts. Sends nothing.
 ///
 /// # Errors
-/// That of the name, or of its last address.
+/// If the name cannot be resolved, or the error of the last address that was tried.
 pub async fn connect<E: Env>(env: &E, host: &str, port: u16) -> io::Result<E::Stream> {
     let mut stream = Err(io::Error::other("the host name has no address"));
     for socket in env.resolve(host, port).await? {
@@ -43,10 +43,10 @@ pub async fn connect<E: Env>(env: &E, host: &str, port: u16) -> io::Result<E::St
     stream
 }
 
-/// Sends a request with its body, and reads the whole answer. With `tls`, the server must have a certificate for that host.
+/// Sends a request with its body, and reads the whole response. With `tls`, the server must have a certificate for that host.
 ///
 /// # Errors
-/// If the answer is not HTTP, breaks off, or has more than `bytes_max`.
+/// If the response is not HTTP, breaks off, or has more than `bytes_max`.
 pub async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     tls: Option<(&ClientTls, &str)>,
@@ -73,7 +73,8 @@ async fn ask(
         let mut document = Vec::new();
         while let Some(frame) = body.frame().await {
             match frame.map_err(fault) {
-                // Many servers close without ending TLS. A document that is cut short is not valid JSON.
+                // Many servers close the connection without a TLS close_notify, so accept that. A truncated document is still
+                // detected, because it is not valid JSON.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && !has_length => break,
                 frame => document.extend_from_slice(&frame?.into_data().unwrap_or_default()),
             }
@@ -86,7 +87,8 @@ async fn ask(
         }
         Ok(Response::from_parts(head, document))
     });
-    // The connection moves the bytes. When it ends, the answer has them all, or gets its error.
+    // The connection future does the I/O, so both must be polled. Once it has ended, the response has all its bytes or gets the
+    // error.
     tokio::select! {
         biased;
         answer = &mut answer => return answer,

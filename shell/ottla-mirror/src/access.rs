@@ -113,7 +113,8 @@ fn copy_of(
         _ if is_for_all && options.prefix.is_empty() => return Some(acl.clone()),
         _ if is_for_all => (AclPatternType::Prefixed, Str::from(&options.prefix)),
         name if is_literal && !options.topics.has(name) => return None,
-        // Two mirrors with prefixes would otherwise add them to each other's ACLs for ever.
+        // Skip names that no copied topic has. Two mirrors in opposite directions would otherwise keep adding their prefixes to
+        // each other's ACLs.
         name if !options.prefix.is_empty() && !is_used(name) => return None,
         name => (acl.pattern_type, options.target_name(name)),
     };
@@ -121,5 +122,5 @@ fn copy_of(
 }
 
 const ACCESS_EVERY: Duration = Duration::from_secs(15);
-/// For one request.
+/// The maximum number of ACLs in one request.
 const ACLS_MAX: usize = 500;

@@ -1,5 +1,5 @@
-//! The final check of a one-off mirror: it describes each copy, and checks that the target still has the records of earlier runs.
-//! It reads few records. Only `verify` reads all.
+//! The final check of a one-off mirror (one that ends when it has caught up). It describes each topic's copy in the target cluster,
+//! and checks that the target still has the records of earlier runs. It reads only a few records, while `verify` reads all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -102,7 +102,7 @@ fn differences((original, copy): &(TopicDescription, TopicDescription)) -> Vec<S
     [shape_differences(original, copy), setting_differences(original, copy, &keys)].concat()
 }
 
-/// Says so if the target has removed the copy of a record that the source still has.
+/// Returns a message if the target has removed the copy of a record that the source still has.
 ///
 /// A trial run leaves its positions in the target, and the operator may then empty the topic there. The next run would copy only
 /// the new records, and end as if all had arrived. A record that the target's own retention has removed is no fault.
@@ -176,7 +176,7 @@ fn earlier_offsets(
     (count > 0).then_some((Differs, detail))
 }
 
-/// Says so if another writer has put records among or after the copies, as a test after a trial run does.
+/// Returns a message if another producer has written records among or after the copied ones, as a test after a trial run does.
 async fn later_records<E: Env>(
     target: &Client<E>,
     (route, map, foreign): (&CopyRoute, &OffsetMap, &ForeignOffsets),

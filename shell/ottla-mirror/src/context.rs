@@ -19,7 +19,7 @@ pub(crate) struct MirrorContext<E: Env> {
     pub(crate) progress: MirrorProgress,
     /// Asks the task that watches the source (`survey`) to refresh its metadata.
     pub(crate) outdated: Notify,
-    /// Bytes to fetch at once from all leaders together. The session fits it to the pace of the target.
+    /// The number of bytes to fetch at a time from all leaders together. The copy session adapts it to the speed of the target.
     pub(crate) fetch_bytes: AtomicI32,
 }
 
@@ -38,7 +38,7 @@ impl<E: Env> MirrorContext<E> {
 
     /// The mirror's name, once the source has answered.
     pub(crate) fn name(&self) -> String {
-        // A cluster's id may be any text.
+        // A cluster id may contain characters that a topic name must not, so replace them.
         let legal = |c: char| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' };
         let id = self
             .source
@@ -63,7 +63,7 @@ impl Drop for OwnedTask {
     }
 }
 
-/// A topic that the mirror may not see is an error, and not a missing one.
+/// Whether the topic exists. A topic that the mirror is not authorized to describe gives an error, and does not count as missing.
 pub(crate) async fn has_topic<E: Env>(client: &Client<E>, name: &Str) -> Result<bool> {
     let cluster = client.metadata(Some(std::slice::from_ref(name))).await?;
     let unknown = ErrorCode::UnknownTopicOrPartition.code();

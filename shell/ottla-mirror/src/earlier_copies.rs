@@ -16,7 +16,8 @@ use crate::positions::PositionBook;
 use crate::route::CopyRoute;
 use crate::state_topic::{POSITIONS, STATE_PREFIX, StateTable, state_topic};
 
-/// The source's topics that this mirror has not begun and another one has copied to the same topic, each with the reason to refuse.
+/// Returns the source topics that this mirror has not begun and that another mirror has already copied to the same target topic,
+/// each with the reason for refusing it.
 pub(crate) async fn find<E: Env>(
     context: &MirrorContext<E>,
     pairs: &[(&Topic, Topic)],
@@ -51,7 +52,7 @@ pub(crate) async fn find<E: Env>(
         }
         let mut positions = StateTable::new(state, POSITIONS);
         match positions.catch_up(target).await {
-            // The mirrors of other tenants must not stop this one.
+            // Skip a state topic that this user may not read, so that the mirrors of other tenants do not stop this one.
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => continue,
             read => read?,
         }

@@ -18,7 +18,7 @@ pub enum MirrorError {
 pub(crate) type MirrorResult<T = ()> = Result<T, MirrorError>;
 
 impl MirrorError {
-    /// The answer or the failure of a cluster.
+    /// The error of the source or target cluster, if one of them is the cause.
     pub fn cause(&self) -> Option<&Error> {
         match self {
             MirrorError::Source(error) | MirrorError::Target(error) => Some(error),

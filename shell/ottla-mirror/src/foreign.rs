@@ -1,15 +1,18 @@
-//! The offsets of a partition in the target at which another writer may have put records. No group of the source has read
-//! those, so a translated offset must not pass them.
+//! Tracks the offsets of a target partition at which another producer ("writer") may have put records. No group of the source has
+//! read those, so a translated group offset must not skip them.
+//!
+//! A gap is a range of target offsets between two batches that the mirror wrote. It may hold transaction markers, aborted copies,
+//! or records of another writer.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The gaps between the mirror's own batches that are larger than its own markers.
+/// The gaps that are too large to hold only the mirror's own transaction markers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ForeignOffsets {
-    /// From the first to the last record of other writers. Copies may lie between them.
+    /// The offset range from the first to the last known record of other writers. Copied records may lie within it.
     known: Option<(i64, i64)>,
     /// Gaps that have not been read yet, and so may hold records of other writers. Most hold only aborted copies.
     doubtful: Vec<(i64, i64)>,
@@ -43,7 +46,7 @@ impl ForeignOffsets {
         }
     }
 
-    /// The parts of `way` that may have records of other writers, by their start.
+    /// The parts of the offset range `way` that may have records of other writers, sorted by their start.
     pub(crate) fn within(&self, way: &Range<i64>) -> Vec<Range<i64>> {
         let all = self.known.iter().chain(&self.doubtful);
         let parts = all.map(|(start, end)| way.start.max(*start)..way.end.min(*end));
@@ -52,7 +55,7 @@ impl ForeignOffsets {
         parts
     }
 
-    /// The parts of `way` that have no records of other writers.
+    /// The parts of the offset range `way` that have no records of other writers.
     pub(crate) fn outside(&self, way: &Range<i64>) -> Vec<Range<i64>> {
         let mut parts = Vec::new();
         let mut start = way.start;

@@ -39,7 +39,7 @@ impl SourceGroup {
         Ok(groups.collect())
     }
 
-    /// A share group's offset is that of its first unfinished record.
+    /// Reads the group's offsets. For a share group, the offset is that of its first unfinished record.
     pub(crate) async fn offsets<E: Env>(&self, client: &Client<E>) -> Result<OffsetsOfGroup> {
         let admin = Admin::new(client.clone());
         if !self.is_share {
@@ -66,7 +66,7 @@ impl SourceGroup {
         let deadline = target.env().now() + target.options().api_timeout;
         loop {
             match self.commit(target, offsets).await {
-                // A coordinator may still load, or not know a new topic yet.
+                // The coordinator may still be loading, or may not know a new topic yet.
                 Err(error) if error.is_retriable() && target.env().now() < deadline => {
                     target.env().sleep(RETRY_PAUSE).await;
                 }
@@ -125,7 +125,7 @@ impl SourceGroup {
         Ok(found)
     }
 
-    /// The settings that a share group lacks in the target, and a warning if something cannot arrive.
+    /// Returns the settings that a share group lacks in the target, and a warning if some cannot be copied.
     pub(crate) async fn missing_settings<E: Env>(
         &self,
         context: &MirrorContext<E>,
@@ -162,7 +162,8 @@ impl SourceGroup {
         {
             wanted.values.retain(|key, _| !found.own.contains(key));
         }
-        // Apache Kafka would refuse all settings because of one of Ottla's.
+        // Check Ottla's own settings separately, because Apache Kafka would reject all settings of a request that contained one of
+        // them.
         let (additions, mut missing): (Vec<_>, Vec<_>) =
             wanted.values.into_iter().partition(|(key, _)| key.starts_with("ottla."));
         if !self.takes(&context.target, &additions).await.map_err(MirrorError::Target)? {

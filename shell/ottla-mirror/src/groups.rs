@@ -2,6 +2,9 @@
 //!
 //! It leaves a group alone while that has members in the target. It moves no offset past a record of another writer. It
 //! moves an offset back only if the mirror had set it, and the group has gone back in the source.
+//!
+//! The offset map translates source offsets to target offsets. Another writer is a producer other than the mirror that writes to
+//! the target topic. The state topic is where the mirror keeps its own state in the target.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -61,7 +64,7 @@ pub(crate) struct GroupPlace {
 #[derive(Default)]
 pub(crate) struct GroupMoves {
     pub(crate) offsets: OffsetsOfGroup,
-    /// The source's offset for each of them.
+    /// For each partition whose offset is to be set, the source offset from which it was translated.
     origins: BTreeMap<TopicPartition, i64>,
     /// Why the group will read records again.
     pub(crate) warnings: Vec<String>,
@@ -254,7 +257,8 @@ impl GroupTranslator {
         Ok(moves)
     }
 
-    /// The offset to set, with its metadata. `origin` is the source's offset from which the mirror has set the existing one.
+    /// Returns the offset to set in the target, with its metadata. `origin` is the source offset from which the mirror translated
+    /// the offset that the group has there now.
     async fn next_offset<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -363,7 +367,7 @@ pub(crate) async fn unmatched<E: Env>(
             found.push((pattern, None));
             continue;
         };
-        // The list of groups lacks those that the mirror may not describe.
+        // ListGroups omits the groups that the mirror may not describe, so ask for this group by name.
         let named = SourceGroup { name, is_share: false };
         let fault = match named.offsets(&context.source).await {
             Err(error) if error.is_retriable() => return Err(Source(error)),
@@ -375,7 +379,7 @@ pub(crate) async fn unmatched<E: Env>(
     Ok(found)
 }
 
-/// The source's offset from which the mirror has set this one. `None` if a consumer has committed it.
+/// The source offset from which the mirror translated the `existing` offset. `None` if a consumer has committed that offset.
 fn origin(existing: &Committed, noted: Option<&(i64, i64)>) -> Option<i64> {
     let marked = existing.metadata.strip_prefix(MARK).and_then(|text| text.parse().ok());
     marked.or(noted.filter(|(_, target)| *target == existing.offset).map(|(source, _)| *source))
@@ -385,7 +389,7 @@ fn note_key(group: &Str, topic: &Str) -> String {
     format!("group/{topic}/{group}")
 }
 
-/// The metadata of an offset that release 0.3 has translated. The offset in the source follows.
+/// Release 0.3 marked a translated offset with commit metadata that has this prefix, followed by the source offset.
 const MARK: &str = "ottla-mirror:";
 const GROUPS_EVERY: Duration = Duration::from_secs(5);
 const ROUNDS_REMEMBERED: u64 = 120;

@@ -57,7 +57,7 @@ struct MirrorInspection<'a, E: Env> {
     lines: Vec<MirrorLine>,
     /// The source's topics that are copied.
     copied: BTreeSet<Str>,
-    /// `None` before the mirror's first run.
+    /// The name of the mirror's state topic. `None` before the mirror's first run.
     state: Option<Str>,
     copier: SchemaCopier,
 }
@@ -243,7 +243,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         }
         let places = groups::places(context, &offsets);
         let mut moves = translator.moves(context, group, &places).await?;
-        // A running mirror sets the reported start offsets, and one that ends sets the exact ones. Accept either.
+        // A running mirror sets the start offsets that the source reports for a share group, and a one-off mirror sets the exact
+        // ones. Accept either.
         if !moves.offsets.is_empty() && exact != offsets {
             moves = translator.moves(context, group, &groups::places(context, &exact)).await?;
         }
@@ -271,7 +272,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         Ok(())
     }
 
-    /// The end of a group's line, if finished records may be delivered again.
+    /// Returns text to append to a share group's report line if records that it has finished may be delivered again.
     async fn repeated_jobs(
         &self,
         group: &SourceGroup,

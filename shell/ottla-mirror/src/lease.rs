@@ -18,7 +18,7 @@ use crate::state_topic::{NOTES, StateEntry, StateTable};
 /// The value of the state topic's key [`ALIVE`].
 #[derive(Serialize, Deserialize)]
 struct OwnerHeartbeat {
-    /// `None` for `ottla mirror`.
+    /// The id of the node that runs the mirror. `None` for the command `ottla mirror`.
     node: Option<i32>,
     /// The owner's prefix and patterns.
     topics: String,
@@ -35,7 +35,8 @@ pub(crate) async fn stand_by<E: Env>(context: &MirrorContext<E>, state: &Str, is
         match look(context, &mut notes).await {
             Err(error) => {
                 context.progress.lock().note_down(MirrorSide::Target, &error, context.now());
-                // The owner may be unable to reach the target too, so this outage does not count as its silence.
+                // The owner may be unable to reach the target too, so the time of this outage does not count towards its heartbeat
+                // timeout.
                 heard_at = context.now();
             }
             Ok(None) => break,

@@ -8,6 +8,10 @@
 //!
 //! `inspect` makes the same decisions without a write, for a dry run and for `verify`.
 //!
+//! A route is a source partition with its copy in the target. A position is the next source offset to copy on a route. A session is
+//! one stretch of copying with one transactional producer. The survey is the task that watches the source's topics and end offsets.
+//! A one-off mirror ends when it has caught up.
+//!
 //! Modules are listed lowest first: each uses only those above it.
 
 mod options;

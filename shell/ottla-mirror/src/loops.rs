@@ -1,8 +1,8 @@
 //! Prevents replication loops between mirrors.
 //!
-//! Before a mirror writes to a topic, it records the ids of all topics upstream in its state topic. Other mirrors read these
-//! entries in their source, and leave out a topic that originates from one in their target. Topic ids are random, while cluster ids
-//! are often copied from an example.
+//! Before a mirror writes to a topic, it records the ids of all topics from which the records come, directly or not, in its state
+//! topic in the target cluster. Other mirrors read these entries in their source, and leave out a topic that originates from one in
+//! their target. Topic ids are used because they are random, while cluster ids are often copied from an example.
 
 use std::collections::{BTreeMap, BTreeSet};
 

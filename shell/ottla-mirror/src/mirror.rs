@@ -1,4 +1,7 @@
 //! Runs a mirror from start to end: one copy session after the other, beside the tasks that watch the source.
+//!
+//! A session is one stretch of copying with one transactional producer. A one-off mirror ends when it has caught up. Only one
+//! instance at a time owns a mirror's name and copies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -276,8 +279,8 @@ async fn await_markers<E: Env>(context: &MirrorContext<E>) {
     }
 }
 
-/// Whether the error shows that the mirror's own settings are wrong, so that it should end. Once it has worked, it instead waits
-/// for an operator to fix the cluster.
+/// Whether the error shows that the mirror's own settings are wrong, so that it should end. A mirror that has worked before does
+/// not end, but waits for an operator to fix the cluster.
 fn is_misconfigured<E: Env>(context: &MirrorContext<E>, error: &Error) -> bool {
     let is_refusal = match error.code() {
         Some(code) => REFUSALS.contains(&code),
@@ -298,5 +301,5 @@ const REFUSALS: [ErrorCode; 8] = [
 ];
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Time for the last commit.
+/// How long a stopping mirror may take for its last commit.
 const STOP_MAX: Duration = Duration::from_secs(5);

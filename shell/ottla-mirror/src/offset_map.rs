@@ -1,5 +1,8 @@
 //! Translates offsets of a source partition to those of its copy. The result may be too low but never too high, so a consumer may
 //! repeat records but never skips any.
+//!
+//! The map consists of runs: ranges of records whose offsets are consecutive in both the source and the target. To stay small, it
+//! forgets some older runs, which leaves gaps in which a translation is not exact.
 
 use std::ops::Range;
 

@@ -9,16 +9,16 @@ use ottla_protocol::records::crc32c;
 /// The settings of a [`crate::Mirror`].
 #[derive(Debug, Clone, Default)]
 pub struct MirrorOptions {
-    /// The target keeps the position under this name. By default it is the id of the source cluster.
+    /// The name under which the target stores the mirror's state. By default it is the id of the source cluster.
     pub name: Option<String>,
     pub topics: NameChoice,
     /// The groups whose offsets are translated.
     pub groups: NameChoice,
     /// Text before the name of each topic in the target.
     pub prefix: String,
-    /// Most bytes a second, as they are sent to the target. 0 sets no limit.
+    /// The maximum number of bytes per second that are sent to the target. 0 sets no limit.
     pub bytes_per_second: u64,
-    /// Replicas of new topics.
+    /// The replication factor of the topics that the mirror creates.
     pub replication_factor: Option<i16>,
     /// Ends the mirror once it has copied all records that the source had at the start.
     pub until_caught_up: bool,
@@ -37,7 +37,7 @@ pub struct MirrorOptions {
 /// Names that match one of some patterns, and none of some others.
 #[derive(Debug, Clone, Default)]
 pub struct NameChoice {
-    /// Each with its text.
+    /// The patterns that select names, each with its original text.
     included: Vec<(NamePattern, String)>,
     excluded: Vec<(NamePattern, String)>,
 }
@@ -70,7 +70,7 @@ impl MirrorOptions {
         format!("{}{topic}", self.prefix).into()
     }
 
-    /// Equal for mirrors that copy the same topics to the same names.
+    /// A text that is equal for mirrors that copy the same topics to the same names.
     pub(crate) fn selection(&self) -> String {
         let NameChoice { included, excluded } = &self.topics;
         let texts =
@@ -136,7 +136,7 @@ impl NameChoice {
         idle.map(|(_, text)| (text.into(), plain(text))).collect()
     }
 
-    /// Whether a pattern is this very name.
+    /// Whether one of the patterns is literally this name.
     pub(crate) fn spells(&self, name: &str) -> bool {
         self.included.iter().any(|(_, text)| text.replace("\\.", ".") == name)
     }

@@ -1,4 +1,8 @@
 //! Decides which partitions are copied to where, and prepares the target for them.
+//!
+//! A route is a source partition with its copy in the target. A topic or partition is held while the mirror leaves it out because
+//! of an error. The origins of a topic are the topics from which mirrors copy to it; they are recorded in the mirror's state topic
+//! to detect loops.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,7 +38,8 @@ pub(crate) struct RoutePlanner {
     pub(crate) schemas: SchemaCopier,
     /// The last known `max.message.bytes` of each topic in the target.
     batch_limits: BTreeMap<Str, usize>,
-    /// The topics whose weaker settings the user has accepted, and has been warned of.
+    /// The topics that retain less data in the target than in the source, where the user has accepted that and a warning has been
+    /// logged.
     accepted: BTreeSet<Str>,
 }
 
@@ -76,8 +81,8 @@ impl RoutePlanner {
         forget_deleted(context, view);
         let names =
             Vec::from_iter(view.topics.iter().map(|one| context.options.target_name(&one.name)));
-        // Only a topic that is itself a copy can originate from a topic of another name. Without state topics, the same names are
-        // enough to check.
+        // If no mirror writes to the source, a source topic cannot be a copy of a target topic with another name. Then it is enough
+        // to ask for the topics of the same names.
         let asked = view.state_topics.is_empty().then_some(&names[..]);
         let target = context.target.metadata(asked).await.map_err(Target)?;
         self.note_origins(context, view, &target, (notes, book)).await?;
@@ -95,7 +100,7 @@ impl RoutePlanner {
         {
             match copy {
                 Ok(copy) => pairs.push((*source, copy)),
-                // An error code concerns this topic alone.
+                // An error code from a broker concerns only this topic, so the other topics go on.
                 Err(fault) if fault.cause().is_some_and(|error| error.code().is_some()) => {
                     self.hold(context, Obstacle::Topic(source.name.clone()), fault.to_string());
                 }

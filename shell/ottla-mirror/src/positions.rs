@@ -1,4 +1,8 @@
-//! The positions and offset maps of all partitions, and their entries in the state topic.
+//! Keeps track of how far each partition is copied, and saves that in the state topic, the mirror's compacted topic in the target.
+//!
+//! A route is a source partition with its copy in the target. Its position is the next source offset to read, and its offset map
+//! translates source offsets to target offsets. A gap is a range of target offsets between two of the mirror's batches, which may
+//! hold records of another producer.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,7 +20,7 @@ use crate::state_topic::StateEntry;
 /// The positions, including the changes of the open transaction.
 #[derive(Default)]
 pub(crate) struct PositionBook {
-    /// By [`CopyRoute::key`].
+    /// The state of each route, by [`CopyRoute::key`].
     copies: BTreeMap<String, PartitionCopy>,
     /// The routes whose position the open transaction has moved.
     moved: BTreeMap<String, Arc<CopyRoute>>,
@@ -25,7 +29,8 @@ pub(crate) struct PositionBook {
 struct PartitionCopy {
     saved: SavedPosition,
     map: OffsetMap,
-    /// Maps are large, so they are saved less often than positions. An old map only translates less exactly.
+    /// Whether the state topic has the current offset map. Maps are large, so they are saved less often than positions. An old map
+    /// only translates less exactly.
     is_map_saved: bool,
     /// The saved map has offsets that the source has since truncated, so it must be saved again.
     is_map_wrong: bool,
@@ -98,7 +103,7 @@ impl PositionBook {
         (position, shown)
     }
 
-    /// Notes the offsets that a batch has got in the target. A gap before them shows another writer.
+    /// Notes the offsets that batches were given in the target. A gap before a batch may hold records of another producer.
     pub(crate) fn note_batches(&mut self, route: &CopyRoute, batches: &[Range<i64>]) {
         let Some(copy) = self.copies.get_mut(&route.key()) else { return };
         for batch in batches {
@@ -201,7 +206,7 @@ impl PositionBook {
         copy.map_or(-1, |copy| copy.saved.position.offset)
     }
 
-    /// The copies on a route. It is empty if the target's topic was created again.
+    /// The offset map of a route. It is empty if the target's topic was created again.
     pub(crate) fn map(&self, route: &CopyRoute) -> OffsetMap {
         let copy = self.copies.get(&route.key());
         let copy = copy.filter(|copy| copy.saved.target_id == route.target_id.to_string());
@@ -290,7 +295,8 @@ mod tests {
         let (route, entries) =
             (route(), stored.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let mut book = PositionBook::load(&entries.into()).unwrap();
-        // Only the marker lies before the first batch, and another writer's records before the second.
+        // The gap before the first batch holds only a transaction marker. The gap before the second holds another producer's
+        // records.
         book.note_batches(&route, &[22..30, 40..45]);
         let (position, copy) = book.open(&route);
         assert_eq!(

@@ -17,7 +17,7 @@ impl MirrorProgress {
         if let Some(reason) = &state.end_reason {
             add("the mirror has ended: restart its node", reason.clone());
         }
-        // An outage of the whole source explains the others.
+        // If the whole source is down, do not also report its leaders and its lookups as failing.
         let of_source = match state.totals.is_source_up {
             true => &[MirrorSide::Leaders, MirrorSide::Lookups][..],
             false => &[MirrorSide::Source],

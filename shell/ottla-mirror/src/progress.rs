@@ -1,4 +1,7 @@
-//! The state of a mirror as people see it. All alarms are logged here, so that none repeats too often.
+//! The state of a mirror for its status, metrics and health checks. All alarms are logged here, so that none repeats too often.
+//!
+//! A partition's position is the next source offset to copy. An obstacle is something that the mirror cannot copy for now, such as
+//! a topic that the target rejects. A one-off mirror ends when it has caught up.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +26,7 @@ pub struct MirrorProgress(Arc<Mutex<ProgressState>>);
 pub struct MirrorSummary {
     pub records: u64,
     pub bytes: u64,
-    /// Offsets that the source has and the target lacks. `None` until both have answered.
+    /// The number of offsets that the source has and the target lacks. `None` until both clusters have responded.
     pub lag: Option<u64>,
     /// The target has all records that are older than this.
     pub behind: Duration,
@@ -42,11 +45,11 @@ pub struct MirrorSummary {
 #[derive(Debug, Default)]
 pub(crate) struct ProgressState {
     pub(crate) totals: MirrorSummary,
-    /// By source partition.
+    /// The progress of each source partition.
     pub(crate) partitions: BTreeMap<TopicPartition, PartitionProgress>,
     /// The partitions of blocked topics: the position of each, or -1, and since when it is blocked.
     pub(crate) held: BTreeMap<TopicPartition, (i64, MonoTime)>,
-    /// Their offsets that are still to be copied.
+    /// The number of offsets in the `held` partitions that are still to be copied.
     pub(crate) held_lag: u64,
     pub(crate) has_plan: bool,
     /// This instance has claimed the name.
@@ -56,9 +59,9 @@ pub(crate) struct ProgressState {
     pub(crate) end_reason: Option<String>,
     /// The result of the final check of a one-off mirror.
     pub(crate) outcome: MirrorReport,
-    /// The reason of each, and when it was last logged.
+    /// The reason of each obstacle, and when it was last logged.
     obstacles: BTreeMap<Obstacle, (String, MonoTime)>,
-    /// The same for the outage of each [`MirrorSide`].
+    /// For each [`MirrorSide`] that is down: the reason, and when it was last logged.
     pub(crate) outages: [Option<(String, MonoTime)>; 4],
 }
 
@@ -75,7 +78,7 @@ pub(crate) struct CommittedCopy {
 pub(crate) struct PartitionProgress {
     pub(crate) route: Arc<CopyRoute>,
     pub(crate) copy: CommittedCopy,
-    /// An old transaction of the source is open at the position.
+    /// Whether copying is stalled at this position by a transaction that has long been open in the source.
     pub(crate) waits_for_transaction: bool,
     /// The source's high watermark.
     end: Option<i64>,
@@ -106,7 +109,7 @@ pub(crate) enum Obstacle {
     Schemas,
     /// ACLs and quotas.
     Access,
-    /// Another mirror has the name.
+    /// Another mirror uses the same name.
     Rival,
 }
 
@@ -249,7 +252,7 @@ impl ProgressState {
         );
     }
 
-    /// A node goes on serving the metrics of a mirror that has ended. They must not look healthy.
+    /// Marks the mirror as ended. A node goes on serving its metrics, and they must not look healthy.
     pub(crate) fn note_ended(&mut self) {
         (self.totals.is_source_up, self.totals.is_target_up) = (false, false);
         self.forget_plan();

@@ -1,4 +1,8 @@
-//! Fetches the partitions of one leader in the source. It is at most one fetch ahead of the session.
+//! Fetches the partitions of one leader in the source cluster, and passes the batches to the session, which writes them to the
+//! target. A reader is at most one fetch ahead of the session.
+//!
+//! A cursor is the reader's state for one partition, with the position (the next offset to read). A parcel is the result of one
+//! fetch for one partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +28,7 @@ pub(crate) struct LeaderReader<E: Env> {
     pub(crate) leader: i32,
     /// The number of readers. They share the bytes of a fetch.
     pub(crate) readers: i32,
-    /// In the order of the next fetch.
+    /// The cursors, in the order in which the next fetch lists their partitions.
     pub(crate) cursors: Vec<SourceCursor>,
 }
 
@@ -41,7 +45,8 @@ pub(crate) struct SourceCursor {
     /// The leader has accepted the position, and the session knows that.
     is_confirmed: bool,
     has_got_records: bool,
-    /// After an error the partition is left out for a while, so that the others' fetches can wait for records.
+    /// After an error, the partition is left out of fetches until this time. Otherwise its error would make every fetch return at
+    /// once.
     rests_until: Option<MonoTime>,
     /// Since when a leader with an epoch older than the position's has rejected the position.
     doubted_since: Option<MonoTime>,
@@ -84,7 +89,7 @@ impl<E: Env> LeaderReader<E> {
         }
     }
 
-    /// Also returns the number of fetched bytes.
+    /// Fetches once, and returns the parcels and the number of fetched bytes.
     async fn next_parcels(&mut self, bytes_max: i32) -> Result<(Vec<Parcel>, usize)> {
         let now = self.context.now();
         let is_awake = |cursor: &SourceCursor| cursor.rests_until.is_none_or(|at| at <= now);
@@ -145,7 +150,7 @@ impl<E: Env> LeaderReader<E> {
     fn take(&mut self, response: FetchResponse) -> Vec<Parcel> {
         let mut answers = BTreeMap::new();
         for topic in &response.responses {
-            // An answer has either the name or the id.
+            // A fetch response identifies a topic either by name or by id, depending on its version.
             let key = |index| (topic.topic.as_str(), topic.topic_id.as_u128(), index);
             answers.extend(topic.partitions.iter().map(|one| (key(one.partition_index), one)));
         }
@@ -158,8 +163,8 @@ impl<E: Env> LeaderReader<E> {
             cursor.has_got_records = false;
             parcels.extend(answer.and_then(|answer| cursor.take(&self.context, answer)));
         }
-        // The first partitions may fill an answer, and only the very first may exceed its size. So partitions that got records move
-        // to the end.
+        // The first partitions of a fetch may fill the response, and only the very first may exceed the size limit. So move the
+        // partitions that got records to the end, to give the others a turn.
         self.cursors.sort_by_key(|cursor| cursor.has_got_records);
         parcels
     }
@@ -268,7 +273,8 @@ impl SourceCursor {
         None
     }
 
-    /// A batch that a slow link cannot carry within a transaction is split.
+    /// The maximum size of a batch for the target. Larger batches are split, so that a slow link can carry each within one
+    /// transaction.
     fn batch_bytes_max<E: Env>(&self, context: &MirrorContext<E>) -> usize {
         let slice = context.fetch_bytes.load(Ordering::Relaxed).unsigned_abs() as usize;
         self.route.batch_bytes_max.min(slice)
@@ -310,7 +316,7 @@ impl SourceCursor {
 
     /// Goes back after the source's log was truncated.
     fn step_back<E: Env>(&mut self, context: &MirrorContext<E>, end: i64) -> Option<Parcel> {
-        // A deposed leader has a short log too. Believing it would copy records twice.
+        // A deposed leader has a short log too. Rewinding to its end offset would copy records twice, so wait first.
         if self.is_ahead_of_leader()
             && context.now().since(*self.doubted_since.get_or_insert(context.now())) < DOUBT_MAX
         {

@@ -1,7 +1,8 @@
-//! Finds the exact translation of an offset where the map has forgotten it, by reading records on both sides.
+//! Finds the exact target offset for a source offset by reading records in both clusters. This is needed in a gap of the offset
+//! map, where the map has dropped old entries to stay small.
 //!
-//! Copies keep their times, so the search bisects by time. Then it looks for the group's next record, and counts the equal
-//! ones before it. ListOffsets would not do: it also finds the markers, which have the time of the copy.
+//! Copied records keep their timestamps, so the search bisects by time. Then it looks for the group's next record, and counts the
+//! equal records before it. ListOffsets would not do: it also finds transaction markers, whose timestamp is the time of copying.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -86,7 +87,7 @@ async fn find_copy<E: Env>(
     Ok(None)
 }
 
-/// Leaves out most of the first offsets whose records are older than `ms`.
+/// Narrows an offset range by bisection, skipping most of its leading records that are older than `ms`.
 async fn skip_older<E: Env>(
     client: &Client<E>,
     of: &TopicPartition,
@@ -106,8 +107,9 @@ async fn skip_older<E: Env>(
 
 /// How far each attempt allows the times of the records to be out of order.
 const DISORDERS_MS: [i64; 3] = [100, 10_000, i64::MAX];
-/// So few offsets are cheaper to read than to bisect.
+/// A range with at most this many offsets is cheaper to read than to bisect.
 const READ_OFFSETS: i64 = 256;
-/// The search is long only if the times of the records are all the same, or far out of order.
+/// The maximum number of bytes that a search reads. It is reached only if the records' timestamps are all the same, or far out of
+/// order.
 const SEARCHED_BYTES_MAX: usize = 64 << 20;
 const SEARCHED_RECORDS_MAX: usize = 1 << 19;

@@ -1,5 +1,5 @@
-//! Checks regularly that the target of a running mirror still has its copies. A standby whose topic was emptied must not look
-//! healthy.
+//! Checks regularly that the target of a running mirror still has the copied records. A standby cluster whose topic was emptied
+//! must not look healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

@@ -1,6 +1,7 @@
-//! Turns fetched bytes into batches that a producer may send. It leaves out markers and aborted transactions.
+//! Turns fetched bytes into batches that a producer may send. It leaves out transaction markers and aborted transactions.
 //!
-//! A batch is passed on as it is, unless a broker would reject or change it, or it is too small to deserve a request.
+//! A batch is passed on as it is, unless a broker would reject or change it, or it is so small that joining it with others saves
+//! requests. A run is a range of records whose offsets are consecutive in both the source and the target.
 
 use std::collections::VecDeque;
 
@@ -26,7 +27,8 @@ pub(crate) struct SourcePosition {
     pub(crate) epoch_start: i64,
     /// The highest timestamp of all records read, or -1. A newer record below `offset` also shows a truncation.
     pub(crate) newest_ms: i64,
-    /// The end of the last gap. Another replica may still have records there that compaction has removed from this one.
+    /// The end of the last range of missing offsets. Another replica may still have records there that compaction has removed from
+    /// this one.
     pub(crate) gaps_end: i64,
 }
 
@@ -35,7 +37,7 @@ pub(crate) struct SourcePosition {
 pub(crate) struct OutgoingBatch {
     pub(crate) bytes: Bytes,
     pub(crate) records: u64,
-    /// Their target offsets count from the start of this batch.
+    /// The runs of the batch's records. Their target offsets count from the start of this batch.
     pub(crate) runs: Vec<OffsetRun>,
     /// The position after its last record. That may be in the middle of a batch of the source.
     pub(crate) next: SourcePosition,
@@ -62,7 +64,8 @@ impl SourcePosition {
     }
 }
 
-/// The committed records from `from` on, and the position after them. Only a single record exceeds `bytes_max`.
+/// Returns the committed records from `from` on as batches, and the position after them. A batch exceeds `bytes_max` only if it has
+/// a single record.
 pub(crate) fn repack(
     fetched: &PartitionData,
     from: SourcePosition,
@@ -84,7 +87,7 @@ pub(crate) fn repack(
         let checked = BatchHeader::parse(&entry).and_then(|h| h.verify_crc(&entry).map(|()| h));
         match checked {
             Ok(header) => packer.take(&header, entry)?,
-            // The batches before a damaged one are copied. The next fetch begins with it.
+            // Return the batches before a damaged one. The next fetch begins with the damaged batch, and reports the error.
             Err(_) if packer.position != from => break,
             Err(error) => return Err(error),
         }
@@ -140,7 +143,8 @@ impl BatchPacker {
         let least = if codec == Compression::None { PLAIN_BYTES_MIN } else { PACKED_BYTES_MIN };
         let is_whole = header.base_offset >= self.position.offset
             && count == i64::from(header.last_offset_delta) + 1;
-        // In other batches, the times of the records depend on bits of the header that only brokers may set.
+        // With log append time or a delete horizon, the records' timestamps depend on header bits that only brokers may set. Such a
+        // batch must be rebuilt.
         let has_own_times = header.timestamp_type() == TimestampType::CreateTime
             && header.delete_horizon_ms().is_none();
         if is_whole && has_own_times && (least..=self.bytes_max).contains(&batch.len()) {
@@ -237,7 +241,8 @@ const BUILT_BYTES_MAX: usize = 256 << 10;
 /// Upper bounds for the numbers in a record, and for the length of a key or value.
 const RECORD_OVERHEAD: usize = 26;
 const FIELD_OVERHEAD: usize = 5;
-/// A compacted batch may have a run for each record. Its first one and its last ones are kept.
+/// The maximum number of runs that are kept for a batch: its first run and its last ones. A compacted batch may have a run for each
+/// record.
 const BATCH_RUNS_MAX: usize = 32;
 
 #[cfg(test)]

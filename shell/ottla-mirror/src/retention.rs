@@ -36,7 +36,7 @@ pub(crate) fn judge(
             verdict.changes.push((key, new.clone()));
         }
     }
-    // A record that is too large is refused, and not dropped.
+    // Skip the batch size limit: a batch that is too large is rejected with an error, so no data is lost silently.
     for key in FOLLOWED.into_iter().filter(|key| *key != BATCH_BYTES) {
         if is_weaker(key, &wanted, &values) {
             verdict.losses.push(format!("{key}={} instead of {}", values[key], wanted[key]));
@@ -82,7 +82,8 @@ pub(crate) fn for_new_topic(source: &DescribedSettings, replicas: i16) -> Vec<(S
     let is_copied = |(key, value): &(&String, &String)| {
         let is_own = source.own.contains(*key);
         match key.as_str() {
-            // Copy it only if it is below the number of replicas, so that the copy stays writable without one broker.
+            // Copy `min.insync.replicas` only if it is below the replication factor, so that the copy stays writable while one
+            // broker is down.
             MIN_IN_SYNC => {
                 is_own && value.parse().is_ok_and(|least| (2..replicas).contains(&least))
             }
@@ -91,7 +92,8 @@ pub(crate) fn for_new_topic(source: &DescribedSettings, replicas: i16) -> Vec<(S
         }
     };
     let copied = source.values.iter().filter(is_copied).map(|(key, one)| (key.into(), one.into()));
-    // These come last, because a target checks them against the retention. One without a tier leaves them out.
+    // The tiered storage settings come last, because the target validates them against the retention settings. They are dropped
+    // later if the target has no tiered storage.
     let is_tiering = |(key, _): &(&String, &String)| {
         source.is_tiered() && source.own.contains(*key) && is_tier_key(key)
     };
@@ -119,7 +121,7 @@ const LOCAL: [&str; 10] = [
     "confluent.",
     "ottla.",
 ];
-/// With these the target takes each record with the time that it has.
+/// With these settings, the target accepts each record with its original timestamp.
 const OWN_TIMES: [(&str, &str); 3] = [
     (TIMESTAMP_TYPE, CREATE_TIME),
     ("message.timestamp.before.max.ms", "9223372036854775807"),
@@ -130,7 +132,7 @@ const OWN_TIMES: [(&str, &str); 3] = [
 mod tests {
     use super::*;
 
-    /// Kafka's defaults, with changes. A key that ends with `!` is the topic's own.
+    /// Kafka's default settings with the given changes. A key that ends with `!` is a topic-level override.
     fn settings(changes: &str) -> DescribedSettings {
         let mut all = DescribedSettings::default();
         let usual =
@@ -145,7 +147,8 @@ mod tests {
 
     #[test]
     fn the_target_keeps_what_the_source_keeps_or_the_loss_is_named() {
-        // The source, the target, the source at the last check; the changes and the losses.
+        // Each row has the settings of the source, of the target, and of the source at the last check. Then come the expected
+        // changes, and the settings with which the target still retains less.
         let rows = [
             ("", "", None, "", ""),
             ("cleanup.policy!=compact", "", None, "cleanup.policy=compact", ""),

@@ -31,7 +31,8 @@ pub(crate) struct Parcel {
     pub(crate) next: SourcePosition,
 }
 
-/// Takes the first parcels with at most `bytes_max`, and splits the last of them. It always takes one batch.
+/// Removes and returns the first parcels, up to `bytes_max` in total, and splits the last of them if necessary. It always takes at
+/// least one batch.
 pub(crate) fn take_slice(waiting: &mut VecDeque<Parcel>, bytes_max: usize) -> Vec<Parcel> {
     let (mut slice, mut bytes) = (Vec::new(), 0);
     while let Some(mut parcel) = waiting.pop_front() {

@@ -2,6 +2,8 @@
 //!
 //! Records name their schema by its id, and the mirror changes no record. So a schema keeps its id and its version, and
 //! the plan never replaces one that the target has.
+//!
+//! The source and the target are the mirror's two clusters, and a copy is a mirrored topic or record in the target.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,13 +21,13 @@ use crate::options::{MirrorOptions, SCHEMAS};
 /// The content of one side's `_schemas`.
 pub(crate) struct SchemaTable {
     registry: Registry,
-    /// The last record of each key. Copies of them keep the fields that Ottla does not know.
+    /// The last record of each key. The mirror copies these records, so that fields that Ottla does not know are preserved.
     records: BTreeMap<SchemaRecordKey, RegistryRecord>,
     /// The ids that versions have or had, in any context.
     ids: BTreeSet<i32>,
 }
 
-/// The copies that need schemas.
+/// Describes the mirrored topics, which determine the schemas that the target needs.
 #[derive(Default)]
 pub(crate) struct SchemaUsers {
     /// The source's topics that are copied.
@@ -55,7 +57,8 @@ struct SchemaRecordKey {
 pub(crate) struct SchemaPlan {
     /// The records to append to the target.
     pub(crate) records: Vec<RegistryRecord>,
-    /// Each subject by its name in the target: its versions, and the records that it lacks there.
+    /// For each subject, by its name in the target: the number of its versions, and the number of registry records that the target
+    /// lacks.
     pub(crate) subjects: BTreeMap<Subject, (usize, usize)>,
     /// The subjects of topics that are not copied.
     pub(crate) left_out: Vec<Subject>,
@@ -65,7 +68,7 @@ pub(crate) struct SchemaPlan {
 /// A version that cannot have its id or its number in the target.
 pub(crate) struct SchemaConflict {
     pub(crate) subject: Subject,
-    /// The only topic that it concerns, if its name tells.
+    /// The only topic that the conflict affects, if the subject's name identifies a topic.
     pub(crate) topic: Option<String>,
     pub(crate) reason: String,
 }
@@ -74,7 +77,7 @@ pub(crate) struct SchemaConflict {
 pub(crate) struct WantedVersion {
     original: SubjectVersion,
     subject: Subject,
-    /// Topics other than that of its subject need it.
+    /// Whether topics other than the subject's own topic need this version.
     is_referred_to: bool,
     /// The target must serve it again if it was soft-deleted there. Two mirrors in opposite directions both see a subject, and one
     /// would revive what the other deletes. So a continuous mirror revives only the subjects of its own topics.
@@ -101,7 +104,8 @@ impl SchemaTable {
         }
         match record.value {
             Some(_) => self.records.insert(key, record),
-            // Other registries write NOOPs without a value. Ottla's own has the ids of deleted schemas.
+            // Other registries write NOOP records without a value, which can be ignored. Ottla's NOOP record has a value with the
+            // ids of deleted schemas.
             None if key.keytype == NOOP => None,
             None => self.records.remove(&key),
         };
@@ -115,7 +119,7 @@ impl SchemaTable {
         }
     }
 
-    /// The versions that have this name. Each context has its own ids.
+    /// The versions that a record's schema identifier may refer to. There can be several, because each context has its own ids.
     fn versions_named(&self, named: NamedSchema) -> Vec<SubjectVersion> {
         match named {
             NamedSchema::Guid(guid) => self.registry.with_guid(SchemaGuid(guid)).collect(),
@@ -196,12 +200,13 @@ impl SchemaTable {
 fn place(subject: &Subject, options: &MirrorOptions, copied: &BTreeSet<Str>) -> Option<Subject> {
     let (topic, prefix) = (topic_of(subject), &options.prefix);
     match topic {
-        // Only the subjects of topics that really go there: two mirrors would otherwise add prefixes for ever.
+        // Add the prefix only to subjects of topics that are really copied. Two mirrors in opposite directions would otherwise keep
+        // adding prefixes to each other's subjects.
         Some(topic) if !prefix.is_empty() => copied.contains(topic).then(|| {
             Subject::in_context(subject.context(), &format!("{prefix}{}", subject.name()))
         }),
         Some(topic) if !options.topics.has(topic) && !options.topics.has(SCHEMAS) => None,
-        // A subject with another kind of name may serve any topic.
+        // A subject that is not named after a topic may be used by any topic.
         _ => Some(subject.clone()),
     }
 }
@@ -279,7 +284,7 @@ impl SchemaPlan {
         let deleted = ("deleted", Value::from(original.is_deleted));
         match known {
             None => {
-                // Compaction compares the bytes of keys, so this is the spelling of all registries.
+                // Compaction compares keys byte by byte, so the key must be formatted exactly as all registries format it.
                 let key = format!(
                     r#"{{"keytype":"{SCHEMA}","subject":{name},"version":{version},"magic":1}}"#
                 );
@@ -323,7 +328,7 @@ fn conflict(
     Some(SchemaConflict { subject: wanted.subject.clone(), topic, reason })
 }
 
-/// A registry refuses a second text for an id, so even the spaces must agree.
+/// Whether two schemas are identical. A registry rejects a second text for an id, so even the whitespace must agree.
 fn is_same(one: &StoredSchema, other: &StoredSchema) -> bool {
     (&one.schema_type, &one.text, &one.references, &one.rules)
         == (&other.schema_type, &other.text, &other.references, &other.rules)

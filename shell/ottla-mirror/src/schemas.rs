@@ -35,7 +35,7 @@ pub(crate) struct SchemaCopier {
     leaves_subjects_out: bool,
     /// The schemas that records of the open transaction seem to name.
     seen: BTreeSet<NamedSchema>,
-    /// The logs as they were at the last complete copy.
+    /// The topic id and the offset of `_schemas` in both clusters when the schemas were last copied completely.
     settled: Option<[(Option<Uuid>, i64); 2]>,
     is_target_needed: bool,
     holds: SchemaHolds,
@@ -122,8 +122,8 @@ impl SchemaCopier {
         self.source.catch_up(source, Target::Any).await.map(drop)
     }
 
-    /// Copies the schemas that are new since the review, so that no commit shows a record before its schema. Returns
-    /// whether the open transaction may be committed. `near` is a broker of the source that has just answered.
+    /// Copies the schemas that are new since the last call of `review`, so that no record becomes visible before its schema.
+    /// Returns whether the open transaction may be committed. `near` is a broker of the source that has just responded.
     pub(crate) async fn follow<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
@@ -186,7 +186,7 @@ impl SchemaCopier {
     async fn plan<E: Env>(&mut self, context: &MirrorContext<E>) -> Result<SchemaPlan> {
         let (wanted, left_out) = self.source.table.wanted(&context.options, &self.users);
         self.leaves_subjects_out |= !left_out.is_empty() || !self.users.named.is_empty();
-        // A mirror without schemas needs no right on the target's.
+        // If there are no schemas to copy, do not read the target's `_schemas`, so that the mirror needs no permission on it.
         self.is_target_needed = !wanted.is_empty();
         if self.is_target_needed {
             self.target.catch_up(&context.target, Target::Any).await?;
@@ -276,7 +276,7 @@ impl SchemaCopier {
     }
 }
 
-/// Says why schemas cannot be copied, and what to do.
+/// Returns a message that says why schemas cannot be copied, and what to do.
 pub(crate) fn failure_text(fault: &MirrorError) -> String {
     format!(
         "the schemas cannot be copied {fault}; if the records need none, use --no-schemas (ottla.mirror.schemas=false)"
@@ -310,7 +310,7 @@ impl SchemaLog {
         (self.id, self.next)
     }
 
-    /// Returns the new records.
+    /// Reads `_schemas` up to its end, and returns the new records.
     async fn catch_up<E: Env>(
         &mut self,
         client: &Client<E>,
@@ -345,8 +345,8 @@ impl SchemaLog {
     }
 }
 
-/// The id of `_schemas`, if it exists. This happens before each commit, so it leaves the client's metadata alone: a change
-/// of that costs time for each topic.
+/// Returns the topic id of `_schemas`, if the topic exists. This runs before each commit, so it does not update the client's cached
+/// metadata, which would take time proportional to the number of topics.
 async fn find<E: Env>(client: &Client<E>, near: Target) -> Result<Option<Uuid>> {
     let topics = vec![MetadataRequestTopic { name: Some(SCHEMAS.into()), ..Default::default() }];
     let request = MetadataRequest {
@@ -366,7 +366,7 @@ async fn find<E: Env>(client: &Client<E>, near: Target) -> Result<Option<Uuid>> 
     Error::check(code, || format!("find topic \"{SCHEMAS}\""), None).map(|()| Some(id))
 }
 
-/// The log has a batch for this offset, or for a later one.
+/// The errors that mean that another writer has already appended a batch at the expected offset.
 const TAKEN: [ErrorCode; 3] = [
     ErrorCode::InvalidProducerEpoch,
     ErrorCode::OutOfOrderSequenceNumber,

@@ -1,5 +1,8 @@
 //! A session: one stretch of copying with one transactional producer. Any error ends it. The next session fences this one, and
 //! resumes from the positions that the target has committed, so no session needs to know the outcome of a failed request.
+//!
+//! A route is a source partition with its copy in the target, and its position is the next source offset to copy. Readers fetch
+//! from the source, and send parcels, which each hold the batches of one partition. A one-off mirror ends when it has caught up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -55,9 +58,9 @@ pub(crate) struct MirrorSession<'a, E: Env> {
     /// The routes that the readers work on.
     routes: Option<Vec<Arc<CopyRoute>>>,
     readers: Vec<OwnedTask>,
-    /// Holding a sender keeps the channel open without readers.
+    /// The channel from the readers. The session holds a sender too, so that the channel stays open when there are no readers.
     parcels: (mpsc::Sender<Vec<Parcel>>, mpsc::Receiver<Vec<Parcel>>),
-    /// Received, and not written yet. On a slow link one fetch fills many transactions.
+    /// The parcels that were received and are not written yet. On a slow link, one fetch fills many transactions.
     waiting: VecDeque<Parcel>,
     /// The leader in the source from which the last records came.
     last_leader: Option<i32>,
@@ -220,21 +223,23 @@ impl<E: Env> MirrorSession<'_, E> {
         self.find_goals().await
     }
 
-    /// Reads the gaps that earlier sessions have left in the target, before they are too many to remember.
+    /// Reads the offset ranges between the mirror's batches in the target, to learn whether other producers have written there.
+    /// This happens before there are too many such ranges to remember.
     async fn read_gaps(&mut self) {
         for route in self.routes.iter().flatten() {
             for gap in self.book.open(route).1.foreign.crowded() {
                 match first_record(&self.context.target, &route.target, gap.clone()).await {
                     Ok(first) => self.book.settle(route, &gap, first),
-                    // The gap stays unread. That is no error, because only a mirror with groups needs the permission to read the
-                    // copies.
+                    // The range stays unread. That is no error, because only a mirror that copies group offsets needs the
+                    // permission to read the target's topics.
                     Err(error) => return tracing::debug!(%error, "the mirror cannot read a gap"),
                 }
             }
         }
     }
 
-    /// The new channel drops all that the old readers had fetched and the session has not written.
+    /// Starts a reader for each leader. It also replaces the channel, which drops all that the old readers had fetched and the
+    /// session has not written.
     fn start_readers(&mut self, cursors: BTreeMap<i32, Vec<SourceCursor>>) {
         self.readers.clear();
         self.parcels = mpsc::channel(1);
@@ -292,8 +297,8 @@ impl<E: Env> MirrorSession<'_, E> {
         Ok(())
     }
 
-    /// A record cannot be split. If it is far larger than the link has proved to take, it gets the time that it needs on the
-    /// slowest link.
+    /// Writes batches to the target. A record cannot be split, so a write may be far larger than what the link is known to carry in
+    /// time. Such a write gets the timeout that it would need on the slowest supported link.
     async fn send(
         &mut self,
         batches: Vec<(TopicPartition, Bytes)>,
@@ -325,7 +330,7 @@ impl<E: Env> MirrorSession<'_, E> {
         context.fetch_bytes.store(size.clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX), Ordering::Relaxed);
     }
 
-    /// Holds a partition back if its own records or rights are the cause.
+    /// Handles a write that the target has rejected. Pauses the partition if its own records or permissions are the cause.
     fn refused(
         &mut self,
         parcels: &[Parcel],
@@ -398,14 +403,15 @@ impl<E: Env> MirrorSession<'_, E> {
     }
 }
 
-/// The time has jitter, so that two mirrors that have both backed off from a topic do not claim it at the same moment again.
+/// Returns the time of the next review. It has jitter, so that two mirrors that have both backed off from a topic do not claim it
+/// at the same moment again.
 fn next_review(env: &impl Env, took: Duration) -> MonoTime {
     env.now() + pause_after(REVIEW_EVERY, took) + Duration::from_millis(env.random_u64() % 2000)
 }
 
 /// The key of the state topic entry with the id of the newest instance.
 const OWNER: &str = "owner";
-/// Errors with which a leader would answer the same batch again.
+/// The errors that a leader would return again for the same batch, so that a retry is useless.
 const LASTING: [ErrorCode; 8] = [
     ErrorCode::MessageTooLarge,
     ErrorCode::RecordListTooLarge,
@@ -418,9 +424,9 @@ const LASTING: [ErrorCode; 8] = [
 ];
 /// The target aborts the transaction of a mirror that has vanished after this time.
 const TRANSACTION_MAX: Duration = Duration::from_secs(60);
-/// Half of 50 kbit/s.
+/// The slowest link that the mirror allows for: about half of 50 kbit/s.
 const SLOWEST_BYTES_PER_SECOND: u64 = 3000;
-/// Brokers allow transactions of 15 minutes by default.
+/// The maximum extra time for a write. It stays below the 15 minutes that brokers allow for a transaction by default.
 const PATIENCE_MAX: Duration = Duration::from_secs(14 * 60);
 const ABORT_MAX: Duration = Duration::from_secs(2);
 const COMMIT_AFTER_MIN: Duration = Duration::from_millis(100);

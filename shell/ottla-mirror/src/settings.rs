@@ -61,13 +61,14 @@ async fn review_one<E: Env>(
     let (key, mut current) = (format!("settings/{}", copy.name), retention::followed(sides.0));
     current.insert(SOURCE_ID.to_owned(), source.id.to_string());
     let noted = notes.entries.get(&key).and_then(|text| serde_json::from_str(text).ok());
-    // A source topic that a client has created again has only defaults. They must not delete the old copies.
+    // Ignore the noted settings if the source topic was recreated. A topic that a client has auto-created has only defaults, and
+    // following them could delete the records that were copied earlier.
     let earlier = noted.filter(|old: &SettingValues| old.get(SOURCE_ID) == current.get(SOURCE_ID));
     let is_free = !context.options.keeps_settings;
     let mut verdict = retention::judge(sides, earlier.as_ref(), |_| is_free);
     let compacts =
         verdict.changes.iter().any(|(key, new)| *key == POLICY && new.contains("compact"));
-    // Compaction would remove records that the target has from other writers.
+    // Do not turn on compaction in this case, because it would remove records that other producers have written to the target.
     if compacts && !book.has_topic(&copy.name) && has_records(&context.target, copy).await? {
         verdict = retention::judge(sides, earlier.as_ref(), |key| key != POLICY);
     }
@@ -106,7 +107,7 @@ pub(crate) async fn change<E: Env>(
     Ok(())
 }
 
-/// "a=1, b=2"
+/// Formats settings as "a=1, b=2".
 pub(crate) fn listed(changes: &[(impl AsRef<str>, String)]) -> String {
     Vec::from_iter(changes.iter().map(|(key, new)| format!("{}={new}", key.as_ref()))).join(", ")
 }

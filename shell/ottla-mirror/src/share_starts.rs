@@ -16,7 +16,7 @@ pub(crate) struct ShareStarts {
     pub(crate) starts: BTreeMap<TopicPartition, i64>,
     /// The number of finished offsets after the start offsets.
     pub(crate) finished: u64,
-    /// Those offsets, if the mirror may read the coordinators' topic.
+    /// The ranges of those finished offsets, if the mirror may read `__share_group_state`.
     pub(crate) ranges: BTreeMap<TopicPartition, Vec<Range<i64>>>,
 }
 
@@ -47,7 +47,8 @@ impl ShareStarts {
         }
         let keys = Vec::from_iter(doubtful.iter().map(|(at, id, ..)| (*id, at.partition)));
         let states = match read_states(source, group, &keys).await {
-            // Few users may read that topic. The caller warns of the records that will be delivered again.
+            // Few users may read `__share_group_state`, so go on without it. The caller warns of the records that will be delivered
+            // again.
             Err(error) if !error.is_retriable() => QueueStates::default(),
             read => read?,
         };
@@ -62,7 +63,7 @@ impl ShareStarts {
     }
 }
 
-/// Reads the partitions of the coordinators' topic that have these keys.
+/// Reads the partitions of `__share_group_state` that have these keys.
 async fn read_states<E: Env>(
     source: &Client<E>,
     group: &Str,

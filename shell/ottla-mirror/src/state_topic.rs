@@ -1,8 +1,8 @@
-//! The compacted topic in the target that holds a mirror's state.
+//! The state topic: the compacted topic in the target cluster that holds a mirror's state.
 //!
-//! Partition 0 has the positions, written in the transactions of the copies. Partition 1 has entries ("notes") that are written
-//! outside of any transaction: the instance that owns the name and its heartbeat, the origins and the settings of topics, and the
-//! offsets that groups have got.
+//! Partition 0 has the positions (how far each source partition is copied). They are written in the same transactions as the copied
+//! records. Partition 1 has entries ("notes") that are written outside of any transaction: the instance that owns the mirror's name
+//! and its heartbeat, the origins and the settings of topics, and the group offsets that the mirror has set.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Watches the source: its topics, and the ends of their logs. It goes on while the target is gone.
+//! The survey: tasks that poll the source cluster for its topics and their end offsets. They keep running while the target cluster
+//! is unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -35,8 +36,8 @@ pub(crate) struct SourceView {
 }
 
 impl SourceView {
-    /// Asks the source. Its list lacks the topics that the mirror may not describe, so it asks by name for those that the
-    /// user has named and for those of the `earlier` view.
+    /// Reads the source's metadata. The full topic list omits the topics that the mirror may not describe, so this also asks by
+    /// name for the topics that the user has named and for those of the `earlier` view.
     pub(crate) async fn look<E: Env>(
         context: &MirrorContext<E>,
         earlier: Option<&SourceView>,
@@ -175,7 +176,7 @@ pub(crate) async fn watch_ends<E: Env>(
                 progress.note_up(MirrorSide::Leaders);
                 pause = pause_after(ENDS_EVERY, context.now().since(began));
             }
-            // A deleted topic is no outage, and an outage of the whole source has its own line.
+            // A deleted topic is not an outage, and an outage of the whole source is reported separately.
             Err(_) if *views.borrow() != view || !progress.totals.is_source_up => {}
             Err(error) => progress.note_down(MirrorSide::Leaders, &error, context.now()),
         }

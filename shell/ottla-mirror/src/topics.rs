@@ -77,14 +77,14 @@ async fn grow<E: Env>(context: &MirrorContext<E>, name: &Str, count: usize) -> R
     Ok(())
 }
 
-/// A copy that does not exist yet.
+/// The description of a topic that is to be created in the target.
 pub(crate) struct TopicDraft {
     pub(crate) topic: NewTopic,
     /// The keys that were set for the source, and that the copy does not get.
     pub(crate) left_out: Vec<String>,
 }
 
-/// The copies of these topics, in order. An error is the source's.
+/// Describes the topics to create in the target for these source topics, in order. Any error comes from the source cluster.
 pub(crate) async fn draft<E: Env>(
     context: &MirrorContext<E>,
     sources: &[&Topic],
@@ -123,7 +123,7 @@ pub(crate) async fn prepare_state<E: Env>(context: &MirrorContext<E>, name: &Str
     prepare_own(context, name, 2, &STATE_SETTINGS).await
 }
 
-/// Creates a topic that is no copy, if it is missing.
+/// Creates a topic that the mirror itself needs in the target, if it is missing.
 pub(crate) async fn prepare_own<E: Env>(
     context: &MirrorContext<E>,
     name: &Str,

@@ -1,5 +1,5 @@
 //! Keeps long work off the network threads, in a limited number of worker slots ("turns"). Clients choose the schemas and payloads,
-//! and even within the limits their processing can take seconds.
+//! and even within the size limits their processing can take seconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ const TURNS_MIN: usize = 4;
 /// The requests of one caller that may parse or compare schemas at a time.
 const CALLER_PLACES: usize = TURNS_MIN / 2;
 
-/// Runs `work` on this thread, while another takes over its tasks. A runtime with one thread just runs it.
+/// Runs blocking `work` on this thread, while another runtime thread takes over this thread's tasks. A single-threaded runtime just
+/// runs it.
 pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
     if workers().is_some() { tokio::task::block_in_place(work) } else { work() }
 }
@@ -27,7 +28,7 @@ fn workers() -> Option<usize> {
         .then(|| runtime.metrics().num_workers())
 }
 
-/// Limits the work that runs [`aside`] at a time, and so its memory.
+/// A pool of worker slots. It limits how much work runs through [`aside`] at a time, and so the memory of that work.
 #[derive(Default)]
 pub(crate) struct WorkTurns {
     /// Worker slots in addition to the usual number.
@@ -52,7 +53,7 @@ impl WorkTurns {
         self.run_for(None, work)
     }
 
-    /// The same, but one owner never occupies all slots.
+    /// Like `run`, but one owner never occupies all slots.
     pub(crate) fn run_for<T>(&self, owner: Option<&str>, work: impl FnOnce() -> T) -> Option<T> {
         let most = workers().unwrap_or(0).max(TURNS_MIN) + self.extra;
         aside(|| {

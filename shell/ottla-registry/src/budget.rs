@@ -8,7 +8,7 @@ use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
 use ottla_schema::registry::{ParseDemand, ParseGate, Registry, RegistryCode, RegistryError};
 use parking_lot::{Condvar, Mutex};
 
-/// Parsing that needs less memory never waits. The number of worker slots bounds its total.
+/// Parsing that needs less memory than this never waits for memory. The number of worker slots bounds the total of such parsing.
 const SMALL_BYTES: usize = 2 << 20;
 const CACHE_BYTES_MIN: usize = 16 << 20;
 /// Time limit for the wait for memory.
@@ -17,10 +17,10 @@ const MEMORY_TIME_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) struct ParseBudget {
     pub(crate) cache_bytes: usize,
     parse_bytes: usize,
-    /// A new schema that needs more is refused.
+    /// A new schema that needs more memory than this to parse is rejected.
     new_bytes_max: usize,
-    /// The reservations, oldest first. The oldest never waits, so there is no deadlock, and a schema above `parse_bytes` is parsed
-    /// alone.
+    /// The memory reservations, oldest first. The oldest never waits, so there is no deadlock, and a schema that needs more than
+    /// `parse_bytes` is parsed alone.
     holders: Mutex<Vec<Arc<HeldBytes>>>,
     freed: Condvar,
 }

@@ -1,4 +1,8 @@
-//! A process's schema registry. It answers from memory, after reading `_schemas` as far as the answer requires.
+//! The schema registry of a process. It serves requests from memory, after reading the topic `_schemas` as far as each request
+//! requires.
+//!
+//! The state is built by replaying the topic's records. Slow work, such as parsing schemas, runs in a limited number of worker
+//! slots.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -30,10 +34,10 @@ pub use parsed::ParsedVersion;
 pub struct SchemaRegistry {
     topic: Box<dyn SchemaTopic>,
     options: RegistryOptions,
-    /// `None` before the topic was first read to its end. Readers take a snapshot, so none holds the lock for long.
+    /// The state, or `None` before the topic was first read to its end. Readers take a snapshot, so none holds the lock for long.
     replayed: RwLock<Option<Replayed>>,
     reader: tokio::sync::Mutex<read::SchemaReader>,
-    /// The number of rounds of reading that have begun.
+    /// The number of rounds that have begun. A round reads the topic up to its end.
     rounds: AtomicU64,
     /// Until this time, known schemas are served without checking the topic for changes.
     trusted_until: Mutex<MonoTime>,
@@ -58,7 +62,8 @@ struct Replayed {
     next_offset: i64,
 }
 
-/// Clients of the registry wait for 30 s or more.
+/// The time limit for a request that waits for its caller's other requests. It is below the 30 s or more that clients of the
+/// registry wait.
 const SLOT_TIME_LIMIT: Duration = Duration::from_secs(25);
 /// Pause before a failed request is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -92,13 +97,13 @@ impl SchemaRegistry {
         &self.options
     }
 
-    /// Known from the first request on.
+    /// The cluster id. `None` until the registry has sent its first request to the cluster.
     pub fn cluster_id(&self) -> Option<Str> {
         self.topic.cluster_id()
     }
 
     /// Runs a query (`read_fn`) on a state that includes every change that any node has acknowledged before the call. While the
-    /// topic cannot be read, it answers with the known state, but never says that something does not exist.
+    /// topic cannot be read, the query runs on the known state, but "not found" is never returned.
     ///
     /// # Errors
     /// The query's own error, or the reason why the topic cannot be read.
@@ -120,8 +125,8 @@ impl SchemaRegistry {
         self.catch_up().await
     }
 
-    /// Like [`Self::read`], for answers that only a delete can change: they may be a second old, and then cost no
-    /// request. The question runs on the caller's thread, so it must not parse a schema.
+    /// Like [`Self::read`], for results that only a delete can change. They may be up to a second old, and then need no request to
+    /// the cluster. The query runs on the caller's thread, so it must not parse a schema.
     ///
     /// # Errors
     /// See [`Self::read`].
@@ -169,7 +174,8 @@ impl SchemaRegistry {
         self.state().as_ref().map(|replayed| read_fn(&replayed.registry))
     }
 
-    /// Like [`Self::peek`], for a query that may parse schemas. Call it in a worker slot. `None` if no memory came in time.
+    /// Like [`Self::peek`], for a query that may parse schemas. Call it in a worker slot. The outer `None` means that the memory
+    /// for parsing did not become available in time.
     pub(crate) fn parsing<T>(&self, read_fn: impl FnOnce(&Registry) -> T) -> Option<Option<T>> {
         match self.state() {
             Some(replayed) => self.budget.run(replayed.registry, read_fn).map(Some),
@@ -177,7 +183,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// A snapshot. It may have to wait for a replay.
+    /// Returns a snapshot of the state. It may have to wait while new records are being applied.
     fn state(&self) -> Option<Replayed> {
         self.replayed.try_read().unwrap_or_else(|| aside(|| self.replayed.read())).clone()
     }

@@ -8,9 +8,10 @@ use bytes::Bytes;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_schema::registry::RegistryRecord;
 
-/// Controllers count producer ids from 0 and never get this far.
+/// The first producer id that conditional appends use. Controllers assign producer ids from 0, and never get this far.
 const FIRST_PRODUCER_ID: i64 = 1 << 62;
-/// The offsets that share a producer id. The log keeps state for each id, and an epoch has 15 bits.
+/// The number of offsets that share one producer id, each with its own epoch. The log keeps state for each producer id, so there
+/// should be few, but an epoch has only 15 bits.
 const EPOCHS: i64 = 1 << 14;
 
 /// The batch with these records for `offset`.

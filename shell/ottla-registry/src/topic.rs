@@ -1,4 +1,5 @@
-//! The requests to the cluster. Each makes one attempt within a time limit; the driver retries.
+//! The registry's requests to the cluster about its topic `_schemas`. Each makes one attempt within a time limit; the caller in
+//! `driver` retries.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use ottla_protocol::{ErrorCode, Request, Str, Uuid};
 
 use crate::options::RegistryOptions;
 
-/// The registry's topic, and the clock. The driver is compiled once, whatever the environment is.
+/// Access to the registry's topic and to the clock. It is a trait object, so that the code in `driver` is not generic over the
+/// environment and is compiled only once.
 pub(crate) trait SchemaTopic: Send + Sync {
     fn now(&self) -> MonoTime;
     fn wall_ms(&self) -> i64;
@@ -31,9 +33,10 @@ pub(crate) trait SchemaTopic: Send + Sync {
     fn start(&self) -> Asking<'_, Result<i64>>;
     /// Committed batches from an offset on. The last may be cut short.
     fn fetch(&self, offset: i64) -> Asking<'_, Result<Bytes>>;
-    /// Returns the offset of the batch, or of the one whose duplicate it is.
+    /// Appends a batch, and returns its base offset. If the leader takes it for a duplicate, that is the offset of the earlier
+    /// batch.
     fn append(&self, batch: Bytes) -> Asking<'_, Result<i64>>;
-    /// Succeeds if the topic exists already.
+    /// Creates the topic. Also succeeds if it exists already.
     fn create(&self) -> Asking<'_, Result<()>>;
     /// The topic's `cleanup.policy`.
     fn cleanup_policy(&self) -> Asking<'_, Result<String>>;
@@ -50,9 +53,9 @@ pub(crate) struct TopicByClient<E: Env> {
 
 /// Time limit for one attempt.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
-/// Time limit for the broker, within an attempt.
+/// The timeout that a request gives the broker. It is shorter than the time limit of an attempt.
 const BROKER_MAX_MS: i32 = 4000;
-/// The driver replays this much without a pause.
+/// The size of a fetch. The registry replays this many bytes without yielding to other tasks.
 const FETCH_BYTES: i32 = 1 << 20;
 /// A separate connection for appends. An append waits for its commit, and must not block reads meanwhile.
 const WRITE_LANE: Lane = Lane(1);
@@ -174,7 +177,7 @@ impl<E: Env> SchemaTopic for TopicByClient<E> {
 
     fn other_registries(&self) -> Asking<'_, Result<Vec<String>>> {
         self.attempt(async {
-            // Without this topic there are no groups, and FindCoordinator would create it.
+            // Without `__consumer_offsets` there are no groups. Return early, because FindCoordinator would create that topic.
             if self.find(&Str::from_static("__consumer_offsets")).await == Ok(None) {
                 return Ok(Vec::new());
             }

@@ -1,4 +1,4 @@
-//! Checks the batches that producers send to a topic with validation.
+//! Validates the records that producers send to a topic with schema validation.
 
 use bytes::Bytes;
 use ottla_protocol::records::{BatchError, BatchHeader, RecordRef, records, verify_crc};
@@ -10,7 +10,7 @@ use ottla_validation::{
 
 use crate::driver::SchemaRegistry;
 
-/// Most bad records that an answer names.
+/// The maximum number of invalid records that a produce response lists.
 const FAULTS_MAX: usize = 100;
 
 impl SchemaJudge for SchemaRegistry {

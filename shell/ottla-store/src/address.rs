@@ -13,11 +13,11 @@ use crate::failure::FailureWords;
 use crate::transport::StoreTransport;
 use crate::variables::StoreVariables;
 
-/// Opens a folder, `file:///FOLDER`, `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. It sends no
-/// request, and makes no folder.
+/// Opens a local directory, `file:///FOLDER`, `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. It sends no
+/// request, and creates no directory.
 ///
 /// # Errors
-/// A text that says what to write or to set.
+/// If the URL or the variables are wrong. The message tells the user what to change.
 pub fn open(env: &OsEnv, url: &str, variables: &StoreVariables) -> Result<Arc<dyn Store>, String> {
     let folder = |path: &str| {
         let path =

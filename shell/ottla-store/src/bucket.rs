@@ -19,10 +19,10 @@ pub(crate) struct CloudBucket {
     pub(crate) objects: Arc<dyn ObjectStore>,
     /// A client for the same bucket that retries for longer, for multipart uploads.
     pub(crate) uploads: Arc<dyn ObjectStore>,
-    /// Empty, or ends with a slash.
+    /// The prefix of all object names. It is empty, or ends with a slash.
     pub(crate) prefix: String,
     pub(crate) words: FailureWords,
-    /// Azure cannot read the end of an object without knowing its size.
+    /// Whether the store can read the end of an object without knowing its size. Azure cannot.
     pub(crate) reads_tails: bool,
 }
 

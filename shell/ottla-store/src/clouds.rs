@@ -82,7 +82,7 @@ pub(crate) const CLOUDS: [Cloud; 3] = [
 ];
 
 impl Cloud {
-    /// The variables to set, if there is no way to log in.
+    /// Returns the variables that the user must set, if the environment has no complete set of credentials.
     pub(crate) fn missing_keys(&self, variables: &StoreVariables) -> Option<String> {
         let Cloud { usual_keys, machine_login, .. } = self;
         let has_keys = self.logins.iter().any(|names| variables.has_all(names));
@@ -91,7 +91,7 @@ impl Cloud {
     }
 }
 
-/// The three builders have the same methods, and no trait for them.
+/// Builds a client for any of the three clouds. It is a macro because their builders have the same methods but no common trait.
 macro_rules! client {
     ($name:ident, $builder:ident, $prefix:literal, $with_bucket:ident) => {
         fn $name(
@@ -116,7 +116,8 @@ client!(azure, MicrosoftAzureBuilder, "AZURE_", with_container_name);
 
 /// A request that the store refuses for the moment is retried for this time. Callers have retries of their own.
 pub(crate) const REQUEST_RETRIED_FOR: Duration = Duration::from_secs(10);
-/// The same for the requests of an upload in parts, whose failure would cost all parts that the store has accepted.
+/// The retry time for the requests of a multipart upload. It is longer, because a failure would waste all parts that the store has
+/// accepted.
 pub(crate) const PART_RETRIED_FOR: Duration = Duration::from_secs(100);
 
 fn retries(retry_timeout: Duration) -> RetryConfig {

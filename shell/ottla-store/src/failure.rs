@@ -1,5 +1,5 @@
-//! Turns an error of `object_store` into its cause. Its own text has the URL and the whole answer, and an answer may
-//! quote the request with its tokens.
+//! Turns an error of `object_store` into a short message with its cause. The original text has the URL and the whole response, and
+//! a response may quote the request with its tokens.
 
 use object_store::{Error, RetryError};
 use ottla_env::store::{StoreError, StoreFault};
@@ -7,7 +7,7 @@ use ottla_env::store::{StoreError, StoreFault};
 /// The texts for the error messages of one bucket.
 #[derive(Clone)]
 pub(crate) struct FailureWords {
-    /// Names the variables with the keys.
+    /// The names of the environment variables that hold the credentials.
     pub(crate) keys: &'static str,
     pub(crate) secrets: Vec<String>,
 }
@@ -58,5 +58,5 @@ fn element<'a>(body: &'a str, name: &str) -> Option<&'a str> {
     Some(rest.split_once('<')?.0)
 }
 
-/// Hiding a shorter value would garble ordinary words.
+/// Secrets shorter than this are not masked in error messages, because that would garble ordinary words.
 const SECRET_BYTES_MIN: usize = 6;

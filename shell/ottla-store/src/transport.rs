@@ -1,7 +1,7 @@
 //! HTTP for `object_store`: hyper's pool of connections, with Ottla's TLS.
 //!
-//! A request that makes no progress is sent again on another connection, and the first answer counts. The earlier attempt goes on,
-//! because the store may only be slow.
+//! A request that makes no progress is sent again on another connection, and the first response counts. The earlier attempt goes
+//! on, because the store may only be slow.
 
 use std::error::Error;
 use std::io;
@@ -44,7 +44,8 @@ pub(crate) struct StoreTransport {
 #[derive(Debug, Clone)]
 struct StoreDialer {
     tcp: connect::HttpConnector,
-    /// An endpoint without TLS works on a machine without CAs.
+    /// The TLS configuration, or why there is none. The error is kept for later, so that an endpoint without TLS works on a machine
+    /// without CA certificates.
     tls: Result<ClientTls, String>,
 }
 
@@ -160,7 +161,8 @@ impl StoreTransport {
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let is_download = request.method() == Method::GET;
         let has_answered = self.has_answered.load(Ordering::Relaxed);
-        // `object_store` retries this kind for every request. Each request of Ottla may be repeated.
+        // `object_store` retries errors of the kind `Request` for every request. That is safe, because each request of Ottla may be
+        // repeated.
         let kind = if has_answered { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
         let answer = self.client.request(request.map(|body| CountedBody::new(body, pieces))).await;
         let response = answer.map_err(|error| match error.is_connect() {

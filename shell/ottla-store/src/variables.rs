@@ -33,7 +33,7 @@ impl StoreVariables {
             .collect()
     }
 
-    /// The values of one cloud that no text may show.
+    /// The values of one cloud's secret variables, which no message may show.
     pub(crate) fn secrets(&self, prefix: &str) -> Vec<String> {
         let is_secret = |name: &str| {
             ["KEY", "SECRET", "TOKEN"].iter().any(|word| name.contains(word))

@@ -168,8 +168,8 @@ impl StoredGroups {
     }
 }
 
-/// Sets the keys of the restore point that the group lacks. Those that it has are newer. Says so if its dead-letter topic is
-/// missing.
+/// Sets the group settings from the restore point that the group lacks in the target; existing settings are newer, and stay.
+/// Reports a dead-letter topic that is missing.
 async fn add_settings<E: Env>(
     client: &Client<E>,
     point: &BackupPoint,

@@ -1,5 +1,5 @@
-//! The group that marks a restored topic as unfinished. Its name has the topic's id and the restore point, and the metadata of its
-//! offset has what a repeated restore must know of the first.
+//! The marker group: a consumer group that marks a restored topic as unfinished. Its name contains the topic's id and the number of
+//! the restore point. The metadata of its committed offset stores the decisions that a resumed restore must take over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,13 +13,13 @@ use ottla_protocol::{Str, Uuid};
 /// The decisions of the restore that has created the topic.
 pub(super) struct RestoreNotes {
     pub(super) producer_id: i64,
-    /// The inherited settings that the target has as defaults too. A cluster tells its defaults only for a topic that does not
-    /// exist.
+    /// The inherited settings for which the target cluster has the same default. They are saved because a cluster reports its
+    /// defaults only while the topic does not exist yet.
     pub(super) same_defaults: BTreeSet<String>,
 }
 
 impl RestoreNotes {
-    /// `None` if release 0.4.0 has begun the restore.
+    /// Reads the notes from the marker group. Returns `None` if release 0.4.0 began the restore.
     pub(super) async fn read<E: Env>(
         admin: &Admin<E>,
         group: &Str,

@@ -23,12 +23,12 @@ use ottla_protocol::{ErrorCode, Str};
 use super::{RestoreTopic, RestoredTopic};
 use crate::error::{BackupError, BackupResult};
 
-/// A topic that the target has agreed to create.
+/// The plan for creating the restored topic, after the target cluster has validated it.
 pub(super) struct CopyPlan {
     original: TopicDescription,
     name: Str,
     replicas: usize,
-    /// The own settings of the finished topic, with its retention resumed.
+    /// The topic-level settings of the finished topic, with its original retention.
     settings: SettingValues,
     /// The keys of the original that the copy cannot have.
     left_out: BTreeSet<String>,
@@ -38,8 +38,8 @@ pub(super) struct CopyPlan {
 }
 
 impl CopyPlan {
-    /// Asks the target whether it would take the topic with its final settings, unless it `exists` already. In that case an earlier
-    /// plan has found the `same_defaults`.
+    /// Asks the target cluster to validate the topic with its final settings, unless the topic `exists` already. In that case the
+    /// restore that created it has determined `same_defaults`.
     pub(super) async fn new<E: Env>(
         target: &Client<E>,
         (point, chain): (&BackupPoint, &TopicChain),
@@ -57,7 +57,8 @@ impl CopyPlan {
                 replicas < original.replicas
                     && values[*key].parse().is_ok_and(|least: usize| least > replicas)
             }
-            // For such a topic the local retention must equal the total retention, which the restore pauses.
+            // With a read-only tier, the local retention must equal the total retention. The restore pauses the total retention, so
+            // the local one is left out.
             key if is_tier_read_only && key.starts_with("local.retention.") => true,
             key => wanted.without_tier && is_tier_key(key),
         };
@@ -75,7 +76,7 @@ impl CopyPlan {
         let same_defaults = same_defaults.cloned().unwrap_or_default();
         let mut plan =
             CopyPlan { original, name, replicas, settings, left_out, same_defaults, differences };
-        // A default of the source becomes the topic's own, unless the target is known to have the same.
+        // A default of the source cluster is set as a topic-level override, unless the target is known to have the same default.
         let defaults = check(target, &plan.new_topic(&plan.settings)).await.unwrap_or_default();
         let inherited =
             chain.inherited.iter().map(|one| (one.key.to_string(), one.value.to_string()));
@@ -100,7 +101,8 @@ impl CopyPlan {
         }
     }
 
-    /// Creates the topic with its final settings, except those that would reject, change or remove a record of the load.
+    /// Creates the topic with its final settings, except those that would reject, change or remove a record while the restore
+    /// produces it.
     pub(super) async fn create<E: Env>(&self, target: &Client<E>) -> BackupResult<Topic> {
         let mut settings = self.settings.clone();
         settings.retain(|key, _| !key.ends_with(".validation"));
@@ -112,7 +114,8 @@ impl CopyPlan {
         Ok(create_exactly(target, &self.new_topic(&settings)).await?)
     }
 
-    /// Replaces the temporary settings of the load by the final ones, and compares the topic with its original.
+    /// Replaces the temporary settings that applied while the records were produced by the final ones, and compares the topic with
+    /// its original.
     pub(super) async fn finish<E: Env>(
         self,
         target: &Client<E>,

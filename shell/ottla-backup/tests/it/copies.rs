@@ -252,7 +252,8 @@ fn a_transaction_whose_marker_is_lost_does_not_commit_with_the_next_one() {
     });
 }
 
-/// Takes jobs until the queue has none for a while. Accepts those that `finishes`, and returns the numbers of all.
+/// Consumes records in a share group until none arrives for a while. Accepts those for which `finishes` is true, and returns the
+/// numbers of all.
 async fn work(site: &Site<'_>, topic: &'static str, finishes: impl Fn(i64) -> bool) -> Vec<i64> {
     let mut worker = ShareConsumer::new(site.client(), ShareConsumerOptions::new("workers"));
     worker.subscribe([topic]);

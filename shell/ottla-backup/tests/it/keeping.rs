@@ -182,7 +182,8 @@ fn a_log_that_was_truncated_is_copied_again_whether_it_is_shorter_or_longer() {
             let back = site.sibling("back", 1);
             back.start().await;
             back.write("t", later.clone()).await;
-            // The second start registers later than the restore point was taken, so only the records show the rollback.
+            // The restarted node registers later in the metadata log than the restore point was taken, so only the records show the
+            // rollback.
             site.sim.sleep(Duration::from_secs(30)).await;
             site.sim.kill("back0");
             back.restart(0).await;

@@ -68,7 +68,8 @@ fn a_missing_right_stops_the_restore_before_the_topic_exists() {
     });
 }
 
-/// Goal: the requests that a quota has delayed add no record twice, and the repeat gives the topic no further setting.
+/// Goal: repeating an interrupted restore adds no record twice, even if a quota has delayed the first run's requests, and gives the
+/// topic no extra setting.
 #[test]
 fn a_repeat_under_a_quota_gives_what_one_run_gives() {
     run(2, 1, async |site| {

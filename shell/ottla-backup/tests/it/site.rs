@@ -43,7 +43,7 @@ pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&Site<'_>)
     });
 }
 
-/// Small packs, so that a few records take several.
+/// Backup options with small packs (backup objects), so that even a few records fill several packs.
 pub(crate) fn options() -> BackupOptions {
     BackupOptions { memory_bytes: 0, patience: Duration::from_secs(60), ..BackupOptions::default() }
 }
@@ -128,7 +128,7 @@ impl<'a> Site<'a> {
         BackupWriter::new(self.client_on(env), self.vault_on(env), options)
     }
 
-    /// Adds a point as a new process would.
+    /// Adds a restore point, as a newly started backup process would.
     pub(crate) async fn back_up(&self) -> PointHead {
         let created = self.writer_on(&self.env, options()).create().await.unwrap();
         assert_eq!((created.fault, created.head.has_whole_transactions), (None, true));
@@ -162,7 +162,8 @@ impl<'a> Site<'a> {
         ottla_backup::restore_directories(&vault, choice, &nodes, progress).await
     }
 
-    /// A running cluster from a point. Each machine restores its own node, and then loses its power.
+    /// Restores a restore point, and starts a cluster on it. Each machine restores its own node, and loses power before the node
+    /// starts.
     pub(crate) async fn restored(&self, name: &str, nodes: usize, choice: PointChoice) -> Site<'a> {
         let site = self.sibling(name, nodes);
         for at in 0..nodes {
@@ -246,7 +247,7 @@ impl<'a> Site<'a> {
         found.into_iter().map(|(partition, one)| (partition, one.offset)).collect()
     }
 
-    /// The committed records up to the high watermark, so it waits for open transactions.
+    /// Reads the committed records up to the high watermark, so it waits for open transactions to end.
     pub(crate) async fn read(&self, topic: &'static str) -> Vec<ConsumedRecord> {
         let ends = self.offsets(topic, OffsetSpec::Latest).await;
         let (isolation, reset) = (Isolation::ReadCommitted, Some(OffsetSpec::Earliest));
@@ -287,7 +288,7 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Runs a regular writer on a machine of its own.
+    /// Runs a scheduled backup process on a machine of its own.
     pub(crate) fn start_schedule(&self, every: Duration) {
         let env = self.sim.node("regular");
         let mut schedule = BackupSchedule::new(self.writer_on(&env, options()));

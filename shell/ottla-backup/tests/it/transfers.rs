@@ -95,7 +95,7 @@ async fn check_points(site: &Site<'_>, seed: u64, commits: &[i64]) {
         let records = copy.read("accounts").await;
         let at = format!("seed {seed}, point {}", head.number);
         assert_eq!(records.iter().map(number).sum::<i64>(), 0, "{at}");
-        // Each teller commits the number of its last transfer with it.
+        // Each teller (a transactional producer) commits the number of its last transfer in the same transaction as the transfer.
         for teller in 0..TELLERS {
             let own = records.iter().filter(|record| record.value.as_deref() == Some(&[teller]));
             let last = own.map(|record| number(record).abs()).max();

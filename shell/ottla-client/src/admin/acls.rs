@@ -76,7 +76,7 @@ impl<E: Env> Admin<E> {
     /// Adds ACLs. One that exists already is no error.
     ///
     /// # Errors
-    /// The cluster's answer to the first ACL that it rejects. It may have added the others.
+    /// The error that the cluster returns for the first ACL that it rejects. It may have added the others.
     pub async fn create_acls(&self, acls: &[AclBinding]) -> Result<()> {
         let creations = acls.iter().map(|acl| AclCreation {
             resource_type: acl.resource_type.code(),
@@ -101,7 +101,7 @@ impl<E: Env> Admin<E> {
     /// Lists the ACLs that match, sorted.
     ///
     /// # Errors
-    /// The cluster's answer, or an ACL with a code that this client does not know.
+    /// The error that the cluster returns, or an ACL with a code that this client does not know.
     pub async fn list_acls(&self, filter: &AclFilter) -> Result<Vec<AclBinding>> {
         let filter = encoded(filter);
         let request = DescribeAclsRequest {
@@ -137,7 +137,7 @@ impl<E: Env> Admin<E> {
     /// that an earlier attempt has deleted.
     ///
     /// # Errors
-    /// The cluster's answer, or a deleted ACL with a code that this client does not know.
+    /// The error that the cluster returns, or a deleted ACL with a code that this client does not know.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<AclBinding>> {
         let filters = filters.iter().map(encoded).collect();
         let request = DeleteAclsRequest { filters, ..Default::default() };
@@ -183,7 +183,7 @@ fn encoded(filter: &AclFilter) -> DeleteAclsFilter {
     }
 }
 
-/// An ACL that cannot be read is an error: a list without it would mislead.
+/// Sorts the ACLs. An ACL that cannot be decoded is an error, because a list without it would mislead.
 fn sorted(acls: impl Iterator<Item = Option<AclBinding>>) -> Result<Vec<AclBinding>> {
     let unknown =
         || Error::Invalid("the answer has an ACL of an unknown kind; use a newer client".into());

@@ -72,9 +72,9 @@ pub struct QuorumReplica {
     pub id: i32,
     /// The id of the node's metadata directory. It distinguishes two disks that had the same node id (KIP-853).
     pub directory_id: Uuid,
-    /// -1 if unknown.
+    /// The node's end offset in the metadata log; -1 if unknown.
     pub log_end_offset: i64,
-    /// In milliseconds since 1970; -1 if unknown.
+    /// When the node was last caught up with the leader, in milliseconds since 1970; -1 if unknown.
     pub last_caught_up_ms: i64,
 }
 
@@ -93,10 +93,10 @@ impl Quorum {
         DescribeQuorumRequest { topics: vec![topic], ..Default::default() }
     }
 
-    /// Reads the quorum's state from an answer.
+    /// Reads the quorum's state from a response.
     ///
     /// # Errors
-    /// The error in the answer.
+    /// The error in the response.
     pub fn from_response(response: DescribeQuorumResponse) -> Result<Quorum> {
         check(&response)?;
         let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
@@ -141,7 +141,7 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// If no broker answers.
     pub async fn describe_brokers(&self) -> Result<ClusterDescription> {
-        // Before version 2, the answer contains only brokers that serve clients.
+        // Before version 2, the response contains only brokers that serve clients.
         let include_fenced_brokers = self.client.version::<DescribeClusterRequest>(Target::Any);
         let include_fenced_brokers = include_fenced_brokers.await? >= 2;
         let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
@@ -178,7 +178,7 @@ impl<E: Env> Admin<E> {
     /// Removes a voter from the metadata quorum (KIP-853). Returns when the other voters have agreed.
     ///
     /// # Errors
-    /// The quorum's answer: UNSUPPORTED_VERSION while `kraft.version` is 0, VOTER_NOT_FOUND.
+    /// The error that the quorum returns: UNSUPPORTED_VERSION while `kraft.version` is 0, VOTER_NOT_FOUND.
     pub async fn remove_voter(&self, id: i32, directory_id: Uuid) -> Result<()> {
         let request = RemoveRaftVoterRequest {
             cluster_id: None,
@@ -197,7 +197,7 @@ impl<E: Env> Admin<E> {
     /// partitions.
     ///
     /// # Errors
-    /// The controller's answer, such as BROKER_ID_NOT_REGISTERED.
+    /// The error that the controller returns, such as BROKER_ID_NOT_REGISTERED.
     pub async fn unregister_broker(&self, id: i32) -> Result<()> {
         let request = UnregisterBrokerRequest { broker_id: id, ..Default::default() };
         let answered = self.client.retry(Target::Controller, &request, |response| {

@@ -141,7 +141,7 @@ impl<E: Env> Admin<E> {
     /// Reads the configuration of a resource, with synonyms and documentation.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn describe_configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>> {
         let (resource_type, resource_name) = resource.code_and_name();
         let requested = DescribeConfigsResource {
@@ -171,7 +171,7 @@ impl<E: Env> Admin<E> {
     /// Changes some settings of a resource. The others keep their values.
     ///
     /// # Errors
-    /// The cluster's answer, such as INVALID_CONFIG.
+    /// The error that the cluster returns, such as INVALID_CONFIG.
     pub async fn alter_configs(
         &self,
         resource: &Resource,
@@ -222,7 +222,8 @@ impl<E: Env> Admin<E> {
             })
         };
         let answered = self.client.retry(target, &request, |response| match check(response) {
-            // Kafka calls this error retriable, but the controller knows all topics, so a retry would not help.
+            // Do not retry: Kafka calls this error retriable, but the controller knows all topics. The `check` below returns the
+            // error.
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
             other => other,
         });

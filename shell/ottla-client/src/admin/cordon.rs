@@ -15,7 +15,7 @@ impl<E: Env> Admin<E> {
     /// Cordons a broker, so that it gets no new replicas, or uncordons it. With Ottla this also works while the broker is down.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn set_broker_closed(&self, id: i32, is_closed: bool) -> Result<()> {
         let broker = Resource::Broker(Some(id));
         let change = [ConfigChange::to(CORDONED_LOG_DIRS, is_closed.then_some(ALL_LOG_DIRS))];

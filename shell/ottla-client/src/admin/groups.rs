@@ -30,7 +30,7 @@ pub struct GroupListing {
     pub group: Str,
     /// The kind of client that forms the group, such as "consumer" or "connect". May be empty if the group only stores offsets.
     pub protocol_type: Str,
-    /// Empty if the broker is too old to report it.
+    /// The group's state. Empty if the broker is too old to report it.
     pub state: Str,
     /// "classic", "consumer", "share"...; empty if the broker is too old to report it.
     pub kind: Str,
@@ -94,7 +94,7 @@ impl<E: Env> Admin<E> {
     /// Describes a group of any protocol, and its members. Older brokers describe a group that does not exist as "Dead".
     ///
     /// # Errors
-    /// The coordinator's answer.
+    /// The error that the coordinator returns.
     pub async fn describe_group(&self, group: &Str) -> Result<GroupDescription> {
         self.describe_typed_group(group).await.map(|(_, described)| described)
     }
@@ -102,7 +102,7 @@ impl<E: Env> Admin<E> {
     /// Like [`Admin::describe_group`], with the group's type as in [`GroupListing::kind`].
     ///
     /// # Errors
-    /// The coordinator's answer.
+    /// The error that the coordinator returns.
     pub async fn describe_typed_group(
         &self,
         group: &Str,
@@ -169,7 +169,7 @@ impl<E: Env> Admin<E> {
     /// Reads the committed offsets of a group in all partitions.
     ///
     /// # Errors
-    /// The coordinator's answer.
+    /// The error that the coordinator returns.
     pub async fn group_offsets(&self, group: &Str) -> Result<BTreeMap<TopicPartition, Committed>> {
         offsets::committed(&self.client, group, None, &CommittedReader::default()).await
     }
@@ -177,7 +177,7 @@ impl<E: Env> Admin<E> {
     /// Sets a group's offsets. The group must have no members.
     ///
     /// # Errors
-    /// The coordinator's answer, such as UNKNOWN_MEMBER_ID for a group that has members.
+    /// The error that the coordinator returns, such as UNKNOWN_MEMBER_ID for a group that has members.
     pub async fn set_group_offsets(
         &self,
         group: &Str,
@@ -218,7 +218,7 @@ impl<E: Env> Admin<E> {
     /// Deletes a group's committed offsets in some partitions.
     ///
     /// # Errors
-    /// The coordinator's answer, such as GROUP_SUBSCRIBED_TO_TOPIC.
+    /// The error that the coordinator returns, such as GROUP_SUBSCRIBED_TO_TOPIC.
     pub async fn delete_group_offsets(
         &self,
         group: &Str,
@@ -262,7 +262,7 @@ impl<E: Env> Admin<E> {
     /// Deletes a group and its offsets. The group must have no members.
     ///
     /// # Errors
-    /// The coordinator's answer, such as NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
+    /// The error that the coordinator returns, such as NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
     pub async fn delete_group(&self, group: &Str) -> Result<()> {
         let request = DeleteGroupsRequest {
             groups_names: vec![group.clone()],

@@ -7,7 +7,7 @@ const FREE_BYTES_MIN: u64 = 10 << 30;
 /// A node's finding that begins with this text is a note: it needs no action, and the cluster is healthy with it.
 pub const NOTE_PREFIX: &str = "note: ";
 
-/// The new replicas of a reassignment were never in sync, so they do not count as missing (KIP-352).
+/// Whether a replica is out of sync. The new replicas of a reassignment were never in sync, so they do not count (KIP-352).
 pub fn is_under_replicated(
     replicas: &[i32],
     adding: &[i32],
@@ -16,12 +16,13 @@ pub fn is_under_replicated(
     replicas.iter().any(|id| !is_in_sync(id) && !adding.contains(id))
 }
 
-/// A partition never waits for more replicas than it has.
+/// Whether a partition rejects writes with acks=all. `min.insync.replicas` is capped at the partition's number of replicas.
 pub fn refuses_acks_all(in_sync: usize, replicas: usize, min_insync: usize) -> bool {
     in_sync < min_insync.min(replicas)
 }
 
-/// Returns false if no space at all is free: brokers report that for a directory that rejects writes, which is a separate problem.
+/// Whether a disk is nearly full. Returns false if no space at all is free: brokers report that for a directory that rejects
+/// writes, which is a separate problem.
 pub fn is_nearly_full(free_bytes: u64, total_bytes: u64) -> bool {
     (1..FREE_BYTES_MIN.min(total_bytes / FREE_PARTS)).contains(&free_bytes)
 }

@@ -43,7 +43,8 @@ pub struct UnreadRecords {
 }
 
 impl UnreadRecords {
-    /// `next` is the leader's answer about the committed offset, and `end` its high watermark.
+    /// Computes the unread records of a partition. `next` is the first unread record as the leader has reported it, and `end` is
+    /// the high watermark.
     pub fn of(committed: i64, end: i64, next: Option<NextRecord>, now_ms: i64) -> UnreadRecords {
         let (first, timestamp) = match next {
             Some(NextRecord::At { offset, timestamp }) => (offset.max(committed), timestamp),
@@ -104,7 +105,7 @@ impl<E: Env> Admin<E> {
     /// The partitions of each of these groups, in order. Each leader is asked once, however many groups there are.
     ///
     /// # Errors
-    /// The answer of a group's coordinator.
+    /// The error that a group's coordinator returns.
     pub async fn group_lags(&self, groups: &[GroupDescription]) -> Result<Vec<Vec<PartitionLag>>> {
         let mut all = Vec::with_capacity(groups.len());
         let offsets =

@@ -1,4 +1,5 @@
-//! Accepts the loss of records that no replica can read, so that consumers can continue after them.
+//! Lets an operator accept the loss of records that no replica can read. The broker then drops those offsets, so that consumers can
+//! continue after them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -40,10 +41,10 @@ pub enum LossOutcome {
     Found,
 }
 
-/// In the order of their numbers in a [`LossReport`].
+/// The outcomes in the order of their numeric codes in a [`LossReport`].
 const OUTCOMES: [LossOutcome; 4] =
     [LossOutcome::Lost, LossOutcome::Repaired, LossOutcome::Pending, LossOutcome::Found];
-/// The broker waits for at most 20 s.
+/// The extra time that the client waits for the response. The broker may delay it for up to 20 s.
 const PATIENCE: Duration = Duration::from_secs(25);
 
 impl AcceptedLoss {
@@ -81,7 +82,7 @@ impl<E: Env> Admin<E> {
     /// tries once more to repair damaged records from the other replicas. Needs the right to alter the cluster.
     ///
     /// # Errors
-    /// The broker's answer. Apache Kafka does not know the request.
+    /// The error that the broker returns. Apache Kafka does not know the request.
     pub async fn accept_loss(
         &self,
         broker: i32,

@@ -4,10 +4,11 @@ use futures_util::future::join_all;
 
 use crate::error::Result;
 
-/// The most concurrent calls. A connection can queue this many requests, so they are sent in order.
+/// The maximum number of concurrent calls. A connection can queue this many requests, so they are sent in order.
 const CALLS_MAX: usize = 64;
 
-/// The results of the calls in order, up to and including the first error. Going on could cost a timeout for each round.
+/// Runs the calls concurrently, and returns their results in order, up to and including the first error. It stops there, because
+/// each further round of calls could cost a timeout.
 pub(crate) async fn overlapped<T>(calls: Vec<impl Future<Output = Result<T>>>) -> Vec<Result<T>> {
     let mut results = Vec::with_capacity(calls.len());
     let mut calls = calls.into_iter();

@@ -27,7 +27,7 @@ pub struct ActiveProducer {
     pub last_sequence: i32,
     /// Time of its last record, in milliseconds since 1970.
     pub last_timestamp: i64,
-    /// -1 if no transaction of this producer has ended here.
+    /// The coordinator epoch of the producer's last transaction marker in this partition; -1 if there is none.
     pub coordinator_epoch: i32,
     /// First offset of its open transaction.
     pub transaction_start: Option<i64>,
@@ -47,7 +47,7 @@ impl<E: Env> Admin<E> {
     /// Describes the active producers of a partition.
     ///
     /// # Errors
-    /// The leader's answer.
+    /// The error that the leader returns.
     pub async fn describe_producers(
         &self,
         partition: &TopicPartition,
@@ -107,7 +107,7 @@ impl<E: Env> Admin<E> {
         Ok(found)
     }
 
-    /// The partitions that the coordinators will end transactions in, for the producers of these transactions.
+    /// Asks the coordinators which partitions they know to be in the transactions of these producers.
     async fn partitions_of_producers(
         &self,
         suspects: &[HangingTransaction],

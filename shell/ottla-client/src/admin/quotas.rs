@@ -28,7 +28,7 @@ impl<E: Env> Admin<E> {
     /// Lists all quotas, sorted.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn list_quotas(&self) -> Result<Vec<ClientQuota>> {
         let request = DescribeClientQuotasRequest::default();
         let doing = || "list quotas".to_owned();
@@ -51,7 +51,7 @@ impl<E: Env> Admin<E> {
     /// Sets limits of a holder, and removes those with `None`. Its other limits stay.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn alter_quotas(
         &self,
         holder: &QuotaHolder,

@@ -32,7 +32,7 @@ impl<E: Env> Admin<E> {
     /// Deletes all records below an offset (-1: all committed records). Returns the new log start offset.
     ///
     /// # Errors
-    /// The leader's answer, such as OFFSET_OUT_OF_RANGE.
+    /// The error that the leader returns, such as OFFSET_OUT_OF_RANGE.
     pub async fn delete_records(&self, partition: &TopicPartition, before: i64) -> Result<i64> {
         let mut backoff = self.client.backoff();
         loop {
@@ -50,7 +50,7 @@ impl<E: Env> Admin<E> {
     /// deleted offsets, which includes the markers of transactions.
     ///
     /// # Errors
-    /// POLICY_VIOLATION for a topic that is only compacted, or a leader's answer. Earlier partitions may be empty by then.
+    /// POLICY_VIOLATION for a topic that is only compacted, or a leader's error. Earlier partitions may be empty by then.
     pub async fn empty_topic(&self, name: &Str, validate_only: bool) -> Result<i64> {
         let topic = self.describe_topic(name).await?;
         let compacted = || {
@@ -58,7 +58,8 @@ impl<E: Env> Admin<E> {
                 set cleanup.policy=compact,delete, empty the topic, and set it back";
             Error::answer(ErrorCode::PolicyViolation.code(), format!("empty {name}"), Some(advice))
         };
-        // A caller who may not read the settings gets the same refusal from the leaders.
+        // Ignore a failure to read the settings. If the topic is only compacted, its leaders then reject the deletion with the same
+        // error.
         let settings = self.describe_configs(&Resource::Topic(name.clone())).await;
         let policy = settings.iter().flatten().find(|entry| &*entry.name == "cleanup.policy");
         if policy.is_some_and(|policy| policy.value.as_deref() == Some("compact")) {

@@ -49,7 +49,7 @@ impl<E: Env> Admin<E> {
     /// long before they end.
     ///
     /// # Errors
-    /// The controller's answer to the whole request. Errors of single partitions are in the result.
+    /// The error that the controller returns for the whole request. Errors of single partitions are in the result.
     pub async fn alter_reassignments(
         &self,
         moves: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
@@ -141,7 +141,7 @@ impl<E: Env> Admin<E> {
     /// right leader counts as successful.
     ///
     /// # Errors
-    /// The controller's answer to the whole request. Errors of single partitions are in the result.
+    /// The error that the controller returns for the whole request. Errors of single partitions are in the result.
     pub async fn elect_leaders(
         &self,
         election: Election,

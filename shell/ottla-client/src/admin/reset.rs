@@ -94,7 +94,7 @@ impl<E: Env> Admin<E> {
     ) -> Result<BTreeMap<TopicPartition, OffsetMove>> {
         let all = |spec| Vec::from_iter(goals.iter().map(|(one, _)| (one.clone(), spec)));
         let times = Vec::from_iter(goals.iter().filter_map(|(one, goal)| match goal {
-            // Negative times have other meanings in the request.
+            // Clamp to 0, because negative timestamps have special meanings in ListOffsets.
             OffsetGoal::Time(ms) => Some((one.clone(), OffsetSpec::Timestamp(0.max(*ms)))),
             _ => None,
         }));

@@ -12,7 +12,7 @@ use super::overlap::overlapped;
 use crate::client::{Lane, Target};
 use crate::error::{Error, Result};
 
-/// Time limit for a broker's answer.
+/// Time limit for a broker's response.
 const ANSWER_MAX: Duration = Duration::from_secs(4);
 
 /// The brokers that have failed, each with its first error.

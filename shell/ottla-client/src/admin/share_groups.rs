@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 use crate::offsets;
 use crate::topic_partition::TopicPartition;
 
-/// The group's key for the pause after a failed delivery.
+/// The group configuration key for the backoff after a failed delivery.
 pub const SHARE_BACKOFF_KEY: &str = "ottla.share.retry.backoff.ms";
 /// The initial retry backoff of share groups that Ottla's own consumers create. Without a backoff, a short outage would use up a
 /// record's delivery attempts.
@@ -46,7 +46,7 @@ pub struct ShareGroupDescription {
     pub assignor: Str,
     /// The node id of the group coordinator.
     pub coordinator: i32,
-    /// In the order of their ids.
+    /// The members, in the order of their ids.
     pub members: Vec<ShareGroupMemberDescription>,
 }
 
@@ -97,7 +97,7 @@ impl<E: Env> Admin<E> {
     /// Describes a share group and its members.
     ///
     /// # Errors
-    /// The coordinator's answer: GROUP_ID_NOT_FOUND also for a group of another type.
+    /// The error that the coordinator returns: GROUP_ID_NOT_FOUND also for a group of another type.
     pub async fn describe_share_group(&self, group: &Str) -> Result<ShareGroupDescription> {
         let request =
             ShareGroupDescribeRequest { group_ids: vec![group.clone()], ..Default::default() };
@@ -125,7 +125,7 @@ impl<E: Env> Admin<E> {
     /// exist has none.
     ///
     /// # Errors
-    /// The coordinator's answer.
+    /// The error that the coordinator returns.
     pub async fn share_group_offsets(
         &self,
         group: &Str,
@@ -168,7 +168,8 @@ impl<E: Env> Admin<E> {
     /// these partitions it has finished. It must have no members.
     ///
     /// # Errors
-    /// The coordinator's answer, such as NON_EMPTY_GROUP. After an error about one partition, others may have changed.
+    /// The error that the coordinator returns, such as NON_EMPTY_GROUP. After an error about one partition, others may have
+    /// changed.
     pub async fn set_share_group_offsets(
         &self,
         group: &Str,
@@ -211,7 +212,7 @@ impl<E: Env> Admin<E> {
     /// works while the group has members: it joins for a moment.
     ///
     /// # Errors
-    /// The coordinator's answer.
+    /// The error that the coordinator returns.
     #[doc(hidden)]
     pub async fn start_share_group(
         &self,
@@ -275,7 +276,7 @@ impl<E: Env> Admin<E> {
     /// Deletes the state of a share group in some topics, and returns the result for each. The group must have no members.
     ///
     /// # Errors
-    /// The coordinator's answer about the group, such as NON_EMPTY_GROUP.
+    /// The error that the coordinator returns about the group, such as NON_EMPTY_GROUP.
     pub async fn delete_share_group_offsets(
         &self,
         group: &Str,
@@ -307,7 +308,8 @@ fn check(code: i16, doing: impl FnOnce() -> String, message: &Option<Str>) -> Re
     Error::check(code, doing, message.as_deref())
 }
 
-/// Kafka calls these errors retriable, but waiting does not make a missing topic appear.
+/// Whether the error code means that a topic is missing. Kafka calls these errors retriable, but waiting does not make a missing
+/// topic appear.
 fn is_missing(code: i16) -> bool {
     code == ErrorCode::UnknownTopicOrPartition.code() || code == ErrorCode::UnknownTopicId.code()
 }

@@ -1,4 +1,4 @@
-//! The state and the health of a whole cluster, from the answers of all its nodes.
+//! The state and the health of a whole cluster, from the responses of all its nodes.
 
 use ottla_env::Env;
 

@@ -20,7 +20,7 @@ pub struct StreamsGroupDescription {
     pub group: Str,
     /// "Empty", "NotReady", "Assigning", "Reconciling" or "Stable".
     pub state: Str,
-    /// Empty if the broker is too old to report it.
+    /// The assignor in use. Empty if the broker is too old to report it.
     pub assignor: Str,
     /// The node id of the group coordinator.
     pub coordinator: i32,
@@ -54,7 +54,7 @@ pub struct SubtopologyTopics {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamsGroupMember {
-    /// Its assignment has the partitions that its active tasks read.
+    /// The fields that members of all group types have. The assignment lists the partitions that the member's active tasks read.
     pub member: GroupMember,
     /// The assignment epoch that this member has reached.
     pub epoch: i32,
@@ -84,7 +84,7 @@ impl<E: Env> Admin<E> {
     /// Describes a streams group.
     ///
     /// # Errors
-    /// The coordinator's answer, such as GROUP_ID_NOT_FOUND for a group of another type.
+    /// The error that the coordinator returns, such as GROUP_ID_NOT_FOUND for a group of another type.
     pub async fn describe_streams_group(&self, group: &Str) -> Result<StreamsGroupDescription> {
         let request =
             StreamsGroupDescribeRequest { group_ids: vec![group.clone()], ..Default::default() };

@@ -22,7 +22,7 @@ mod members;
 pub struct GroupSurvey {
     /// Ordered by name.
     pub groups: Vec<GroupOverview>,
-    /// The groups of these brokers may be missing, and so may the lag in their partitions.
+    /// The brokers that did not respond. Their groups may be missing, and so may the lag in the partitions that they lead.
     pub failed: FailedBrokers,
 }
 
@@ -36,17 +36,18 @@ pub struct GroupOverview {
     pub assignor: Str,
     /// The current members. Empty if no client is in the group.
     pub members: Vec<GroupMember>,
-    /// In order. The committed offset of a share group is its start offset.
+    /// The group's partitions, in order. The committed offset of a share group is its start offset.
     pub partitions: Vec<PartitionLag>,
     /// Says why members or partitions are missing.
     pub error: Option<Error>,
 }
 
 impl<E: Env> Admin<E> {
-    /// Surveys the groups whose names are wanted, as far as their brokers answer at the first attempt.
+    /// Takes a snapshot of the groups whose names are wanted. Brokers are asked only once, and those that fail are listed in the
+    /// result.
     ///
     /// # Errors
-    /// If no broker answers.
+    /// If no broker responds.
     pub async fn survey_groups(
         &self,
         is_wanted: &(dyn Fn(&str) -> bool + Sync),

@@ -19,9 +19,9 @@ const DIRECTORY_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The replicas and brokers that a throttle applies to.
 #[derive(Debug, Clone, Default)]
 pub struct ThrottledMoves {
-    /// The replicas that send and those that fetch, as the settings of a topic list them.
+    /// For each topic, the throttled leader replicas and follower replicas, in the format of the topic's settings.
     topics: BTreeMap<Str, [BTreeSet<String>; 2]>,
-    /// `None` stands for the default of all brokers.
+    /// The brokers to throttle. `None` stands for the cluster-wide default.
     brokers: BTreeSet<Option<i32>>,
 }
 
@@ -48,7 +48,7 @@ impl<E: Env> Admin<E> {
     /// The lists of a topic replace its earlier ones. Returns the brokers that were left out because they do not run.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn throttle_moves(
         &self,
         moves: &ThrottledMoves,
@@ -116,7 +116,7 @@ impl<E: Env> Admin<E> {
                     left_out.push(id);
                     continue;
                 }
-                // A client of the controllers knows no brokers.
+                // A client that is connected to the controllers knows no brokers, so send the change to the controller.
                 _ => Target::Controller,
             };
             self.alter_configs_at(target, &Resource::Broker(broker), &changes, false).await?;

@@ -40,11 +40,11 @@ pub struct TokenListing {
 }
 
 impl<E: Env> Admin<E> {
-    /// Creates a token for `owner`, or for this client's user. The cluster limits its lifetime. A retry after a lost
-    /// answer may leave a second token.
+    /// Creates a token for `owner`, or for this client's user. The cluster limits its lifetime. A retry after a lost response may
+    /// leave a second token.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn create_token(
         &self,
         owner: Option<&Str>,
@@ -84,7 +84,7 @@ impl<E: Env> Admin<E> {
     /// Lists the tokens that this client may see.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn list_tokens(&self) -> Result<Vec<TokenListing>> {
         let request = DescribeDelegationTokenRequest { owners: None, ..Default::default() };
         let answered = self
@@ -106,7 +106,7 @@ impl<E: Env> Admin<E> {
     /// Makes a token valid for `period` from now, or for as long as the cluster allows. Returns its expiry.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn renew_token(&self, hmac: &TokenHmac, period: Option<Duration>) -> Result<i64> {
         let request = RenewDelegationTokenRequest {
             hmac: hmac.to_vec().into(),
@@ -122,7 +122,7 @@ impl<E: Env> Admin<E> {
     /// Lets a token expire after `period`, or removes it at once. Returns its expiry.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn expire_token(&self, hmac: &TokenHmac, period: Option<Duration>) -> Result<i64> {
         let request = ExpireDelegationTokenRequest {
             hmac: hmac.to_vec().into(),
@@ -140,7 +140,7 @@ fn check(code: i16, doing: &str) -> Result<()> {
     Error::check(code, || doing.to_owned(), None)
 }
 
-/// At least 1 ms, because the cluster interprets 0 as its maximum period.
+/// Converts a period for a request. It is at least 1 ms, because the cluster interprets 0 as its maximum period.
 fn period_ms(period: Option<Duration>) -> i64 {
     period.map_or(-1, |period| i64::try_from(period.as_millis()).unwrap_or(i64::MAX).max(1))
 }

@@ -72,7 +72,7 @@ impl<E: Env> Admin<E> {
     /// Creates a topic and returns its id. With `validate_only`, only checks whether it can be created.
     ///
     /// # Errors
-    /// The cluster's answer, such as TOPIC_ALREADY_EXISTS.
+    /// The error that the cluster returns, such as TOPIC_ALREADY_EXISTS.
     pub async fn create_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<Uuid> {
         let request = CreateTopicsRequest {
             topics: vec![topic.to_creatable()],
@@ -94,7 +94,7 @@ impl<E: Env> Admin<E> {
     /// Deletes a topic with all its records.
     ///
     /// # Errors
-    /// The cluster's answer, such as UNKNOWN_TOPIC_OR_PARTITION.
+    /// The error that the cluster returns, such as UNKNOWN_TOPIC_OR_PARTITION.
     pub async fn delete_topic(&self, name: &Str) -> Result<()> {
         let by_state = self.client.version::<DeleteTopicsRequest>(Target::Controller).await? >= 6;
         let state = DeleteTopicState { name: Some(name.clone()), ..DeleteTopicState::default() };
@@ -122,7 +122,7 @@ impl<E: Env> Admin<E> {
     /// Adds partitions to a topic, up to `count`. They cannot be removed later.
     ///
     /// # Errors
-    /// The cluster's answer, such as INVALID_PARTITIONS.
+    /// The error that the cluster returns, such as INVALID_PARTITIONS.
     pub async fn create_partitions(
         &self,
         name: &Str,

@@ -22,7 +22,7 @@ pub struct ClusterTraffic {
 /// The rates of the topics that have had traffic since their brokers started.
 pub type TrafficRates = BTreeMap<Str, TopicRates>;
 
-/// The traffic of a topic in a second. Replication does not count.
+/// The traffic of a topic per second. Replication does not count.
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct TopicRates {
@@ -30,8 +30,8 @@ pub struct TopicRates {
     pub written: WriteRate,
     /// Bytes per second that consumers fetch.
     pub bytes_out: f64,
-    /// By user and client id. Empty if the caller may neither read the topic nor describe the cluster. A broker names a
-    /// limited number of writers, so their sum may be less than `written`.
+    /// The write rates by user and client id. Empty if the caller may neither read the topic nor describe the cluster. A broker
+    /// reports a limited number of writers, so their sum may be less than `written`.
     pub writers: BTreeMap<(Str, Str), WriteRate>,
 }
 

@@ -121,7 +121,7 @@ impl<E: Env> Admin<E> {
     /// Describes a transactional id.
     ///
     /// # Errors
-    /// The coordinator's answer, such as TRANSACTIONAL_ID_NOT_FOUND.
+    /// The error that the coordinator returns, such as TRANSACTIONAL_ID_NOT_FOUND.
     pub async fn describe_transaction(&self, id: &Str) -> Result<TransactionDescription> {
         let request = DescribeTransactionsRequest {
             transactional_ids: vec![id.clone()],
@@ -177,7 +177,7 @@ impl<E: Env> Admin<E> {
     /// usually has to be restarted.
     ///
     /// # Errors
-    /// The coordinator's answer.
+    /// The error that the coordinator returns.
     pub async fn abort_transaction(&self, id: &Str) -> Result<()> {
         let request = InitProducerIdRequest {
             transactional_id: Some(id.clone()),

@@ -8,7 +8,8 @@ use super::{GroupOverview, GroupSurvey};
 
 /// The number of surveys that are kept.
 const POINTS_MAX: usize = 30;
-/// Consumers commit every five seconds, so a shorter series shows only that rhythm.
+/// The minimum time that a series of surveys must span. Consumers commit every five seconds, so a shorter series would show only
+/// that rhythm.
 const SPAN_MIN_MS: i64 = 8_000;
 
 /// The trends of the groups that were in the last survey.
@@ -59,7 +60,7 @@ impl GroupTrends {
         self.courses = courses.collect();
     }
 
-    /// `None` if the lag of the group is unknown.
+    /// The trend of a group. `None` if its lag is unknown.
     pub fn of(&self, group: &str) -> Option<&GroupCourse> {
         self.courses.get(group)
     }
@@ -114,7 +115,7 @@ impl GroupCourse {
         self.points.iter().map(|point| point.lag)
     }
 
-    /// Committed records in a second. `None` while the series is too short.
+    /// The number of records that the group commits per second. `None` while the series is too short.
     pub fn read_rate(&self) -> Option<f64> {
         let (first, last) = self.span()?;
         // Measure from one commit to another, so that the commit interval does not distort the rate.
@@ -158,7 +159,8 @@ impl GroupCourse {
 mod tests {
     use super::*;
 
-    /// A topic gets 100 records a second. The group commits every five seconds.
+    /// Simulates a group that commits every five seconds on a topic that gets 100 records a second. Returns its verdict and its
+    /// read rate.
     fn course(seconds: i64, lag: i64, read_rate: i64) -> (Option<&'static str>, Option<f64>) {
         let mut course = GroupCourse::default();
         for second in 0..seconds {

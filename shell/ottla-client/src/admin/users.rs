@@ -31,7 +31,7 @@ impl<E: Env> Admin<E> {
     /// Lists the users with a SCRAM password.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn list_users(&self) -> Result<Vec<UserListing>> {
         let request = DescribeUserScramCredentialsRequest::default();
         let doing = || "list users".to_owned();
@@ -50,7 +50,7 @@ impl<E: Env> Admin<E> {
     /// not leave this process.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn set_password(&self, user: &Str, password: &str) -> Result<()> {
         let upsertions = ScramMechanism::ALL.map(|mechanism| {
             let mut random = [0; SALT_BYTES];
@@ -74,7 +74,7 @@ impl<E: Env> Admin<E> {
     /// Deletes a user's passwords, so that the user cannot log in any more.
     ///
     /// # Errors
-    /// The cluster's answer.
+    /// The error that the cluster returns.
     pub async fn delete_user(&self, user: &UserListing) -> Result<()> {
         let known = user.mechanisms.iter().filter_map(|name| ScramMechanism::by_name(name));
         let deletions = known.map(|mechanism| ScramCredentialDeletion {

@@ -43,11 +43,11 @@ pub struct WaitSplit {
 pub struct RequestWaits {
     /// The number of requests between the two readings, on all brokers.
     pub requests: u64,
-    /// The longest comes first. Those below half a percent are left out.
+    /// The waits, longest first. Those below half a percent of the total are left out.
     pub waits: Vec<WaitShare>,
 }
 
-/// One wait on one node.
+/// The time that requests spent waiting for one cause on one node.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct WaitShare {
@@ -55,7 +55,7 @@ pub struct WaitShare {
     pub wait: &'static str,
     /// The broker on which the requests waited; for "replica" the follower for which they waited, if that is known.
     pub node: Option<i32>,
-    /// Summed over all connections.
+    /// The time spent waiting, summed over all connections.
     pub seconds: f64,
     /// Its part of all waits of these requests, from 0 to 1.
     pub share: f64,
@@ -119,7 +119,7 @@ impl ClusterWaits {
     }
 }
 
-/// `None` if a counter has fallen: then the broker has restarted.
+/// The difference between two reports of a broker. `None` if a counter has decreased, which means that the broker has restarted.
 fn growth(now: &WaitReport, before: &WaitReport) -> Option<WaitReport> {
     let mut growth = now.clone();
     growth.clock_micros = now.clock_micros.checked_sub(before.clock_micros)?;

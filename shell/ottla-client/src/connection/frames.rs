@@ -1,4 +1,4 @@
-//! The two tasks of a connection: one writes the frames of requests, the other reads those of answers.
+//! The two tasks of a connection: one writes the frames of requests, the other reads those of responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -113,8 +113,8 @@ async fn read_frame<R: AsyncRead + Unpin>(
     Ok((correlation, body.freeze()))
 }
 
-/// One read takes a small answer together with its length field. Larger answers bypass this buffer.
+/// The size of the read buffer. A small response and its length field arrive in one read. Larger responses bypass this buffer.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
-/// Largest answer in bytes. Leaves room for a record that exceeds Kafka's own limit on requests.
+/// Largest response in bytes. Leaves room for a record that exceeds Kafka's own limit on requests.
 const FRAME_BYTES_MAX: usize = 256 << 20;

@@ -71,7 +71,7 @@ impl<E: Env> Connection<E> {
         self.choose(OAUTHBEARER).await?;
         let error = match self.send_message(DOING, bearer.message(&self.env).await?).await {
             Ok(answer) if answer.auth_bytes.is_empty() => return Ok(answer.session_lifetime_ms),
-            // Kafka refuses a token with a message, and without an error code.
+            // Kafka rejects a token with a SASL message, and not with an error code.
             Ok(answer) => {
                 let message = String::from_utf8_lossy(&answer.auth_bytes);
                 Error::answer(ErrorCode::SaslAuthenticationFailed.code(), DOING, Some(&message))

@@ -17,7 +17,7 @@ pub(super) struct AssignedPartition {
     pub(super) in_flight: bool,
     /// No fetch is sent before this time. Set after a failure.
     pub(super) not_before: MonoTime,
-    /// The leader has answered with a storage error since the last records.
+    /// The leader has returned a storage error since it last returned records.
     pub(super) is_unreadable: bool,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,

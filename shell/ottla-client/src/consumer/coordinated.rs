@@ -57,7 +57,7 @@ pub(super) enum MemberEvent {
 
 /// An assignment that the consumer takes over.
 pub(super) struct TakenAssignment {
-    /// Without the topics that the brokers do not know.
+    /// The assigned partitions, without those of topics that the brokers do not know.
     owned: PartitionsById,
     number: u64,
 }
@@ -137,7 +137,7 @@ impl<E: Env> CoordinatedMembership<E> {
         event.or_else(|| is_due.then_some(MemberEvent::Assigned))
     }
 
-    /// When a poll has something to do, even if nothing happens before.
+    /// The time at which the next poll has work to do, even if no event happens before.
     pub(super) fn next_step(&self) -> Option<MonoTime> {
         self.incomplete_until
     }

@@ -11,10 +11,11 @@ use ottla_protocol::records::{
 
 use super::ConsumedRecord;
 
-/// Most bytes that one batch may decompress to.
+/// The maximum number of bytes that one batch may decompress to.
 const UNPACKED_BYTES_MAX: usize = 512 << 20;
 
-/// Unpacks a whole batch. `None` leaves it for a later call.
+/// A callback that decompresses a batch and returns its records. It may return `None` to postpone the batch to a later call, for
+/// example while memory is short.
 pub(crate) type BatchOpener<'a> =
     &'a mut dyn FnMut(&BatchHeader, &Bytes) -> Result<Option<RecordIter>, BatchError>;
 
@@ -31,7 +32,7 @@ pub(crate) struct FetchedRecords {
     partition: i32,
     batches: Batches,
     current: Option<CurrentBatch>,
-    /// The next batch, if a [`BatchOpener`] has left it for later.
+    /// The next batch, if the [`BatchOpener`] callback has postponed it.
     postponed: Option<(BatchHeader, Bytes)>,
     /// The offset after the last record that was handed out or skipped.
     pub(crate) position: i64,
@@ -77,12 +78,13 @@ impl FetchedRecords {
         self.next_record_by(&mut open_batch)
     }
 
-    /// Whether the last call ended at a batch that its opener left for later.
+    /// Whether the last call stopped at a batch that the [`BatchOpener`] callback has postponed.
     pub(crate) fn is_postponed(&self) -> bool {
         self.postponed.is_some()
     }
 
-    /// `None` also if `open` leaves the next batch for later.
+    /// Returns the next record, and decompresses batches with `open`. Returns `None` at the end of the bytes, and also if `open`
+    /// postpones the next batch.
     pub(crate) fn next_record_by(
         &mut self,
         open: BatchOpener<'_>,
@@ -137,7 +139,7 @@ impl FetchedRecords {
         loop {
             let (header, bytes) = match self.batches.next() {
                 None => return Ok(None),
-                // The last batch may be incomplete: brokers cut an answer at its size limit.
+                // The last batch may be incomplete, because brokers cut a fetch response at its size limit.
                 Some(Err(BatchError::Truncated { .. })) => return Ok(None),
                 Some(batch) => batch?,
             };

@@ -1,4 +1,4 @@
-//! Fetch requests and their answers. Each leader gets one request at a time, in a task of its own.
+//! Fetch requests and their responses. Each leader gets one request at a time, in a task of its own.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

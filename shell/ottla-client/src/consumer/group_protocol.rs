@@ -20,8 +20,8 @@ pub enum GroupProtocol {
     /// One member assigns the partitions, by the first assignor of [`ConsumerOptions::assignors`] that all know.
     #[default]
     Classic,
-    /// The coordinator assigns the partitions, and members keep reading what they keep (KIP-848). The cluster sets the
-    /// session timeout and the interval of heartbeats.
+    /// The coordinator assigns the partitions, and members go on reading the partitions that do not move (KIP-848). The cluster
+    /// sets the session timeout and the heartbeat interval.
     Consumer {
         /// An assignor that the cluster offers, such as "uniform" or "range". `None` is its default.
         assignor: Option<Str>,

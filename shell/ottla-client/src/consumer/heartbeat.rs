@@ -83,7 +83,7 @@ impl Drop for Heartbeat {
     }
 }
 
-/// Sends heartbeats until the consumer must react to an answer.
+/// Sends heartbeats until the consumer must react to a response.
 async fn run<E: Env>(
     client: Client<E>,
     lane: Lane,

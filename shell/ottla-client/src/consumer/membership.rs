@@ -35,8 +35,8 @@ pub(super) struct Membership<E: Env> {
     committer: Committer,
     /// Partitions that are read at present, as reported to the group.
     owned: BTreeSet<TopicPartition>,
-    /// Generation in which `owned` was assigned. The committer's generation is newer between the answers to a join and
-    /// to the following sync.
+    /// Generation in which `owned` was assigned. The committer's generation is newer between the responses to a join and to the
+    /// following sync.
     owned_since: i32,
     heartbeat: Option<Heartbeat>,
     /// The consumer has applied the assignment of the last join. It may be false because a poll was cancelled before that.

@@ -1,4 +1,5 @@
-//! The steps of a poll: membership, commits, positions, answers, records, new fetches.
+//! The steps of a consumer's poll: it updates the group membership, commits, finds start positions, handles fetch responses,
+//! returns records and starts new fetches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,8 +57,8 @@ impl<E: Env> Consumer<E> {
         }
     }
 
-    /// The part of a poll that decompresses and decodes. A broker calls it off its network threads, and accounts for the memory in
-    /// `open`.
+    /// The part of a poll that decompresses and decodes. When a broker uses this consumer, it calls this off its network threads,
+    /// and accounts for the memory in `open`.
     ///
     /// # Errors
     /// If the next batch is damaged.
@@ -239,8 +240,8 @@ impl<E: Env> Consumer<E> {
         }
     }
 
-    /// Reads committed offsets. `None`: an open transaction may change them, or the group has changed, and a heartbeat
-    /// will tell how. Then no partition may begin at another position.
+    /// Reads the group's committed offsets. Returns `None` if they must be read again later, because an open transaction may change
+    /// them or the member's epoch is stale. The partitions must not start at any other position meanwhile.
     async fn committed_positions(
         &self,
         group: &Str,
@@ -318,7 +319,7 @@ impl<E: Env> Consumer<E> {
         data: PartitionData,
     ) -> Result<()> {
         let Some(state) = self.assigned.get_mut(partition) else { return Ok(()) };
-        // The position has changed since the request was sent, so this answer is outdated.
+        // The position has changed since the request was sent, so this response is outdated.
         if state.position != Some(requested) {
             return Ok(());
         }
@@ -448,7 +449,7 @@ impl<E: Env> Consumer<E> {
         if wanted.is_empty() {
             return;
         }
-        // If a leader has moved since, its answer says so.
+        // The cached metadata is good enough: if a leader has moved, the fetch response says so.
         let cluster = self.client.cluster();
         let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, i64>> = BTreeMap::new();
         for (partition, offset) in wanted {

@@ -24,10 +24,10 @@ pub struct OffsetAppender<E: Env> {
     producer_id: i64,
 }
 
-/// Why records are not known to be at their offsets.
+/// The reason why an append did not confirm that the records are at their intended offsets.
 #[derive(Debug)]
 pub enum AppendFailure {
-    /// Some may be in the log. Read the end offsets, and append the records from there on.
+    /// Some of the records may be in the log. Read the end offsets, and append the records from there on.
     Unsettled(Error),
     Rejected(Error),
     /// A batch has got another offset, so another producer has written.
@@ -62,8 +62,8 @@ impl<E: Env> OffsetAppender<E> {
             patience: Duration::ZERO,
         };
         let mut offsets = vec![-1; wanted.len()];
-        // A leader that does not know the producer accepts any sequence number. So the first wave must succeed before the others
-        // go.
+        // A leader that does not know the producer accepts any sequence number. So the first batch of each partition (the first
+        // "wave") must succeed before the others are sent.
         for some in <[_; 2]>::from(waves.split_at(waves.len().min(1))) {
             let sent = sender.send(some, &mut offsets).await;
             if offsets.iter().zip(&wanted).any(|(found, wanted)| *found >= 0 && found != wanted) {
@@ -146,5 +146,5 @@ pub fn record_bytes(record: &Record) -> usize {
 
 const NOT_AT_THE_END: [ErrorCode; 2] =
     [ErrorCode::OutOfOrderSequenceNumber, ErrorCode::DuplicateSequenceNumber];
-/// Before compression. Only a single large record makes a batch larger.
+/// The maximum size of a batch before compression. Only a single large record makes a batch larger.
 const BATCH_BYTES: usize = 128 << 10;

@@ -1,4 +1,4 @@
-//! Finds the committed records in the answer to a fetch. It leaves out markers and aborted transactions.
+//! Finds the committed records in the response to a fetch. It leaves out markers and aborted transactions.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -38,7 +38,7 @@ pub fn committed_records(
     Ok((found, next))
 }
 
-/// Splits off one batch or one old message. Brokers cut an answer at its size limit, so the last may be incomplete.
+/// Splits off one batch or one old message. Brokers cut a response at its size limit, so the last may be incomplete.
 pub fn next_entry(rest: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
     let Some([.., a, b, c, d]) = rest.first_chunk::<LENGTH_END>() else { return Ok(None) };
     let length = i32::from_be_bytes([*a, *b, *c, *d]);
@@ -46,7 +46,7 @@ pub fn next_entry(rest: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
     Ok((LENGTH_END + size <= rest.len()).then(|| rest.split_to(LENGTH_END + size)))
 }
 
-/// Follows the aborted transactions through the batches of one answer.
+/// Follows the aborted transactions through the batches of one response.
 pub struct AbortFilter {
     /// Aborted transactions that begin at a later offset: first offset and producer id.
     aborted: VecDeque<(i64, i64)>,

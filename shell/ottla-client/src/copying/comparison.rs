@@ -72,8 +72,8 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
         let source = self.originals.partition.clone();
         let mut count = 0;
         let mut older_left = self.start;
-        // The target may begin with records that the source has deleted. As long as all source records equal the first one, such an
-        // older record cannot be distinguished from their copies.
+        // The target may begin with records that the source has deleted. As long as all source records so far are identical, such
+        // an older record cannot be told from their copies. `leading` is the hash of those identical records.
         let mut leading = None;
         while let Some(original) = self.next_original().await? {
             let mut copy = self.next_copy().await?;
@@ -157,8 +157,8 @@ impl<'a, E: Env> PartitionComparison<'a, E> {
         })
     }
 
-    /// Whether the source may have had and deleted a record that only the target has. Any other such record is a difference, also
-    /// if the source is empty and so has no time to compare with.
+    /// Whether a record that only the target has may be one that the source once had and has deleted. Any other extra record is a
+    /// difference, even if the source is empty and so has no timestamp to compare with.
     fn may_be_deleted(&self, offset: i64, timestamp: i64) -> bool {
         self.start > 0
             && (self.first_timestamp.is_some_and(|first| timestamp <= first)

@@ -1,4 +1,4 @@
-//! Creates the copies of topics in a target.
+//! Creates topics in the target cluster of a mirror or a restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -159,14 +159,15 @@ pub async fn count_brokers<E: Env>(target: &Client<E>) -> Result<usize> {
         Err(Error::Unsupported { .. }) => {}
         described => ids.extend(described?.brokers.iter().map(|broker| broker.id)),
     }
-    // Kafka before 4.0 names such a broker only among the replicas.
+    // Kafka before 4.0 lists a broker that is down only among the replicas of partitions.
     let cluster = target.metadata(None).await?;
     let partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
     ids.extend(partitions.flat_map(|partition| &partition.replicas).chain(cluster.brokers.keys()));
     Ok(ids.len())
 }
 
-/// A topic that the user may not see is an error, and not a missing one.
+/// Finds a topic in the metadata. A topic that the user is not authorized to describe gives an error, and does not count as
+/// missing.
 pub fn find<'a>(cluster: &'a Cluster, name: &Str) -> Result<Option<&'a Topic>> {
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     let Some(topic) = cluster.topics.get(name).filter(|one| one.error_code != unknown) else {

@@ -1,5 +1,5 @@
-//! Describes a topic as a copy needs it: its id, its partitions, the replicas that it is meant to have, and the settings
-//! that are in effect, whether the topic or its broker has them.
+//! Describes a topic so that a mirror or a restore can recreate it: its id, its partitions, its intended replicas, and its
+//! effective settings, whether they are set on the topic or inherited from the broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::cluster::Topic;
 use crate::error::{Error, Result};
 use crate::topic_partition::TopicPartition;
 
-/// A topic of a cluster or of a restore point.
+/// A topic in a cluster or in a backup.
 #[derive(Debug, Clone, Default)]
 pub struct TopicDescription {
     pub name: Str,
@@ -31,7 +31,7 @@ pub struct TopicDescription {
 #[derive(Debug, Clone, Default)]
 pub struct DescribedSettings {
     pub values: SettingValues,
-    /// The keys that were set for it. The others have the broker's defaults.
+    /// The keys that were set explicitly for the topic or group. The others have the broker's defaults.
     pub own: BTreeSet<String>,
 }
 
@@ -76,8 +76,9 @@ impl DescribedSettings {
 }
 
 impl LeavingReplicas {
-    /// Asks the controller only if a replica is out of sync, as a new one is. The result is empty if the controller is
-    /// away or the user may not describe the cluster, because a copy must work then too.
+    /// Finds the replicas that reassignments are removing. It asks the controller only if some replica is out of sync, as a newly
+    /// added one is. The result is empty if the controller is unavailable or the user may not describe the cluster, because copying
+    /// must work then too.
     pub async fn find<E: Env>(client: &Client<E>, topics: &[&Topic]) -> LeavingReplicas {
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.all(|one| one.isr.len() >= one.replicas.len()) {
@@ -178,7 +179,7 @@ fn read(name: &Str, result: Option<&DescribeConfigsResult>) -> Result<DescribedS
 /// Types of resources in DescribeConfigs.
 pub const TOPICS: i8 = 2;
 pub const GROUPS: i8 = 32;
-/// The sources of a value that was set for a topic, and for a group.
+/// The codes in DescribeConfigs for a value that was set explicitly for a topic, and for a group.
 const OWN_SOURCES: [i8; 2] = [1, 8];
 pub const POLICY: &str = "cleanup.policy";
 pub const BATCH_BYTES: &str = "max.message.bytes";
@@ -186,7 +187,8 @@ pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub const COMPRESSION: &str = "compression.type";
 pub const MIN_IN_SYNC: &str = "min.insync.replicas";
 pub const TIERED: &str = "remote.storage.enable";
-/// These decide which records a topic keeps, and how long. The policy comes first: the others depend on it.
+/// The settings that decide which records a topic keeps, and for how long. `cleanup.policy` comes first, because the others depend
+/// on it.
 pub const FOLLOWED: [&str; 10] = [
     POLICY,
     "retention.ms",
@@ -199,7 +201,7 @@ pub const FOLLOWED: [&str; 10] = [
     BATCH_BYTES,
     TIMESTAMP_TYPE,
 ];
-/// The most names in one request, so that the response arrives in time even over a slow link.
+/// The maximum number of names in one request, so that the response arrives in time even over a slow link.
 const NAMES_MAX: usize = 40;
 const WAIT: Duration = Duration::from_millis(100);
 const WAITS_MAX: usize = 20;

@@ -1,8 +1,8 @@
-//! Reads the progress of share groups from the records of `__share_group_state`, and gives it to a copy (KIP-932).
+//! Reads the progress of share groups (KIP-932) from the records of `__share_group_state`, and applies it to a mirrored or restored
+//! topic.
 //!
 //! The start offset that a share coordinator stores lags behind the last acknowledgement, and records ("jobs") are finished out of
-//! order. So a copy that took only the start offset would deliver finished records again. The state batches say which records are
-//! finished.
+//! order. So copying only the start offset would deliver finished records again. The state batches say which records are finished.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -47,7 +47,7 @@ impl QueueStates {
         if ![SNAPSHOT, UPDATE].contains(&kind) {
             return Ok(());
         }
-        // Both kinds of keys have the same fields.
+        // The keys of snapshot records and of update records have the same fields.
         let key = ShareSnapshotKey::decode(&mut decoder, 0)?;
         if !is_wanted(&key.group_id, key.topic_id) {
             return Ok(());

@@ -46,7 +46,7 @@ pub async fn may_read_group<E: Env>(client: &Client<E>, group: &Str) -> Result<b
     Ok(answer.error_code != ErrorCode::GroupAuthorizationFailed.code())
 }
 
-/// Whether the client may delete a group. It tries to, so no group may have this name.
+/// Whether the client may delete a group. It finds out by trying to delete it, so no group of this name may exist.
 pub async fn may_delete_unused_group<E: Env>(client: &Client<E>, group: &Str) -> Result<bool> {
     let request = DeleteGroupsRequest { groups_names: vec![group.clone()], ..Default::default() };
     let answer = client.retry(Target::Any, &request, |_| Ok(())).await?;

@@ -87,7 +87,8 @@ impl<'a, E: Env> RecordWalk<'a, E> {
         self.fetched_bytes += fetched.records.as_ref().map_or(0, |bytes| bytes.len());
         self.fetch_bytes = (self.fetch_bytes * 2).min(WALK_BYTES_MAX);
         self.ready = records.into_iter();
-        // Without a batch below the last stable offset, compaction has removed the last records.
+        // If the fetch returned no batch, compaction has removed all remaining records below the last stable offset. Continue
+        // there.
         self.rest.start = if next > from { next } else { from.max(fetched.last_stable_offset) };
         Ok(self.rest.start > from)
     }
@@ -141,8 +142,9 @@ pub async fn fetch<E: Env>(
 
 /// Sends a fetch, and repeats it while the broker throttles this client.
 ///
-/// A broker answers a client beyond its quota without any partition, and the throttle time of that answer may be rounded
-/// to zero. Such an answer is a wait and no failure. Otherwise no copy could finish in a cluster that has quotas.
+/// A broker sends a client that exceeds its quota a response without any partition, and the throttle time in it may be rounded to
+/// zero. Such a response means "wait", and is not a failure. Otherwise no mirror or backup could finish in a cluster that has
+/// quotas.
 pub async fn fetch_unthrottled<E: Env>(
     client: &Client<E>,
     to: (Target, Lane),
@@ -156,7 +158,7 @@ pub async fn fetch_unthrottled<E: Env>(
         let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
         let has_partition = response.responses.iter().any(|topic| !topic.partitions.is_empty());
         if has_partition || response.error_code != 0 {
-            // The broker reads no request of this connection meanwhile (KIP-219).
+            // Wait for the throttle time, because the broker reads no request from this connection until then (KIP-219).
             if !throttle.is_zero() {
                 env.sleep(throttle.min(THROTTLED_MAX)).await;
             }
@@ -225,12 +227,12 @@ pub fn digest_of(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// A large answer must not delay the requests on the default lane.
+/// A separate connection for these fetches, so that a large response does not delay other requests.
 const WALK_LANE: Lane = Lane(4);
 const WALK_BYTES_MIN: i32 = 32 << 10;
 const WALK_BYTES_MAX: i32 = 1 << 20;
 pub const MARKERS_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const THROTTLE_PAUSE_MIN: Duration = Duration::from_millis(10);
-/// Enough for a batch of 1 MB at a quota of 1 kB a second.
+/// The time limit for repeating a throttled fetch. It is enough for a batch of 1 MB at a quota of 1 kB per second.
 const THROTTLED_MAX: Duration = Duration::from_secs(20 * 60);

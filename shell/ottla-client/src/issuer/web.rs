@@ -20,7 +20,8 @@ pub struct WebEndpoint {
 }
 
 impl WebEndpoint {
-    /// Returns the status and the document. The login and our certificate go to the first origin alone.
+    /// Fetches a document, following redirects, and returns the status and the body. The credentials and the client certificate are
+    /// sent only to the origin of the configured URL.
     pub(super) async fn fetch<E: Env>(
         &self,
         env: &E,
@@ -73,7 +74,7 @@ impl WebEndpoint {
 }
 
 impl WebAddress {
-    /// The address behind a `Location`, if it is safe to follow.
+    /// Returns the address that a `Location` header names, if it is safe to follow.
     fn redirected(&self, location: &str, has_login: bool) -> Result<WebAddress, String> {
         let scheme = if self.is_secure { "https" } else { "http" };
         let origin = self.origin();

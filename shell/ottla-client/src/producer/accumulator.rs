@@ -34,7 +34,8 @@ pub(super) struct ProducerBatch {
     records: Vec<PendingRecord>,
     size: usize,
     opened: MonoTime,
-    /// Position of its first record in its partition, from 1. Unlike the sequence, it is not reset by a new producer id.
+    /// The number of the batch's first record among all that this producer has queued for the partition, from 1. Unlike the
+    /// sequence number, it is not reset by a new producer id.
     number: u64,
     /// Set when the batch is first sent. Its bytes do not change after that, unless it is split.
     pub(super) sequence: Option<i32>,
@@ -57,12 +58,12 @@ struct PartitionQueue {
     /// Batches that were sent under an old producer id and are not in the log. They are sent as new ones, before
     /// `ready`.
     requeued: VecDeque<ProducerBatch>,
-    /// Number of the newest record, and of the newest batch that is known to be in the log.
+    /// The number of the newest queued record. The next field has the number of the newest batch that is known to be in the log.
     last_number: u64,
     appended_number: u64,
     in_flight: usize,
-    /// A retried batch is in flight. Nothing else is sent meanwhile: if its answer is lost again, the broker must still
-    /// have it among the last five batches that it remembers.
+    /// A retried batch is in flight. Nothing else is sent meanwhile: if its response is lost again, the broker must still have it
+    /// among the last five batches that it remembers.
     retrying: bool,
     next_sequence: i32,
     /// The sequence that must be acknowledged next.
@@ -80,7 +81,7 @@ struct PartitionQueue {
 /// All partitions of a producer.
 pub(super) struct Accumulator {
     queues: BTreeMap<TopicPartition, PartitionQueue>,
-    /// Has every partition with a batch that is not in flight. The sending task checks only these.
+    /// Contains every partition with a batch that is not in flight. The sending task checks only these.
     waiting: BTreeSet<TopicPartition>,
     sticky: StickyPartitions,
     batch_bytes: usize,
@@ -395,7 +396,7 @@ impl PartitionQueue {
             (Some(batch), true) if send_now || batch.size >= batch_bytes => now,
             (Some(batch), true) => batch.opened + linger,
         };
-        // No timer is needed: the next answer wakes the sending task.
+        // No timer is needed: the next response wakes the sending task.
         if blocked {
             return SenderWait::Idle;
         }
@@ -403,8 +404,8 @@ impl PartitionQueue {
         if at <= now { SenderWait::Over } else { SenderWait::Until(at) }
     }
 
-    /// Whether a batch may be sent to the topic with this id. A recreated topic gets only one batch at first, as long
-    /// as its broker does not know the producer. The answer to that batch wakes the sending task.
+    /// Whether a batch may be sent to the topic with this id. A recreated topic gets only one batch at first, as long as its broker
+    /// does not know the producer. The response to that batch wakes the sending task.
     fn may_send_to(&mut self, topic_id: Uuid) -> bool {
         if self.topic_id != topic_id {
             self.known &= self.topic_id.is_zero();

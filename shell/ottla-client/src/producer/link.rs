@@ -50,7 +50,7 @@ pub(crate) struct TransactionLink<E: Env> {
     known: tokio::sync::Mutex<LinkState>,
 }
 
-/// Locked during a request to a coordinator, so that there is one at a time.
+/// The state of the open transaction. It is locked during each request to a coordinator, so that only one is in flight.
 struct LinkState {
     producer: ProducerIdentity,
     coordinator: FoundCoordinators,
@@ -66,7 +66,7 @@ struct FoundCoordinators(BTreeMap<(CoordinatorKind, Str), i32>);
 /// The error of a request that the coordinator has rejected or not answered.
 pub(crate) struct LinkRefusal {
     pub(crate) error: Error,
-    /// An earlier attempt may have succeeded, although its answer was lost.
+    /// An earlier attempt may have succeeded, although its response was lost.
     pub(crate) is_repeated: bool,
 }
 
@@ -132,7 +132,8 @@ impl<E: Env> TransactionLink<E> {
         connection.version_up_to::<ProduceRequest>(self.newest(OLDER_PRODUCE))
     }
 
-    /// Must be called before records are sent to partitions. Asks once; the caller retries.
+    /// Adds partitions to the open transaction. It must be called before records are sent to them. It makes one attempt; the caller
+    /// retries.
     pub(crate) async fn add(
         &self,
         partitions: impl Iterator<Item = &TopicPartition> + Send,

@@ -1,4 +1,4 @@
-//! Applies the answer to a produce request to its batches: each is delivered, has failed or is retried.
+//! Applies the response to a produce request to its batches: each is delivered, has failed or is retried.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ fn answered<E: Env>(
                 shared.wake.notify_one();
                 return;
             }
-            // It is out of order only because an earlier batch must be retried first.
+            // Check whether the batch is out of order only because an earlier batch must be retried first.
             let overtaken =
                 is_out_of_order && shared.state.lock().follows_unacknowledged(partition, &batch);
             if overtaken || error.is_retriable() {

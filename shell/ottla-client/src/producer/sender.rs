@@ -1,4 +1,4 @@
-//! The producer's sending task. It takes the due batches, sends them to their leaders, and wakes when answers arrive.
+//! The producer's sending task. It takes the due batches, sends them to their leaders, and wakes when responses arrive.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,8 +69,8 @@ fn expire<E: Env>(shared: &ProducerShared<E>, expired: Vec<(TopicPartition, Prod
     }
 }
 
-/// Batches share a request up to this size, or up to that of eight full ones. A limit that allows a large record must not
-/// make all requests large.
+/// Batches share a produce request up to this size, or up to the size of eight full batches. The request size limit is not used for
+/// this, because a limit that was raised for one large record must not make all requests large.
 const SHARED_REQUEST_BYTES: usize = 1 << 20;
 
 /// Sends batches to a leader in one request, or in several if they are large. Each request is awaited in a task of its

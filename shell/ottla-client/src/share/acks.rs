@@ -126,8 +126,8 @@ impl AckQueue {
         topics
     }
 
-    /// Turns the answer to `sent` into outcomes. If one of several locks has expired, the acknowledgements return to this
-    /// queue, and are sent again lock by lock.
+    /// Turns the response to `sent` into outcomes. If the acknowledgements belong to several locks and one of them has expired,
+    /// they return to this queue, and are sent again separately for each lock.
     pub(super) fn settle(
         &mut self,
         sent: AckQueue,
@@ -155,7 +155,7 @@ impl AckQueue {
     }
 }
 
-/// The result of each partition in an answer, for [`AckQueue::settle`].
+/// The result of each partition in a response, for [`AckQueue::settle`].
 pub(super) fn results_of(
     answer: &ShareAcknowledgeResponse,
 ) -> impl Fn(SharePartitionId) -> Result<()> {

@@ -1,4 +1,5 @@
-//! Picks the acquired records out of the whole batches in an answer.
+//! Picks the acquired records out of a ShareFetch response. The response has whole batches, which may also contain records that
+//! were not acquired for this member.
 
 use ottla_protocol::Str;
 use ottla_protocol::messages::share_fetch_response::PartitionData;
@@ -12,7 +13,8 @@ use crate::consumer::decode::{BatchOpener, FetchedRecords};
 #[derive(Debug, Default)]
 pub(super) struct AcquiredOffsets {
     pub(super) records: Vec<LockedRecord>,
-    /// Gaps for markers and compacted offsets, and releases for offsets that could not be read.
+    /// The acknowledgements that the consumer sends itself: Gap for transaction markers and compacted offsets, and Release for
+    /// offsets that could not be read.
     pub(super) acks: Vec<QueuedAck>,
     pub(super) fault: Option<BatchError>,
 }

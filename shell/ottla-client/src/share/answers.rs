@@ -1,4 +1,4 @@
-//! The consumer's reactions to the answers of leaders.
+//! The consumer's reactions to the responses of leaders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::connection::Connection;
 use crate::consumer::decode::open_batch;
 use crate::error::{Error, Result};
 
-/// Most outcomes that polls keep for the next commit.
+/// The maximum number of outcomes that polls keep for the next commit.
 const OUTCOMES_KEPT_MAX: usize = 100_000;
 
-/// The end of a request, with the id of its broker.
+/// The result of a finished request, with the id of its broker.
 pub(super) enum ShareAnswer<E: Env> {
     Fetched(i32, Result<(Arc<Connection<E>>, ShareFetchResponse)>),
     Acknowledged(i32, Result<ShareAcknowledgeResponse>),
@@ -26,7 +26,7 @@ pub(super) enum ShareAnswer<E: Env> {
 }
 
 impl<E: Env> ShareConsumer<E> {
-    /// Takes the answers that have arrived, and ends the sessions whose connection has ended.
+    /// Takes the responses that have arrived, and ends the sessions whose connection has ended.
     pub(super) fn take_answers(&mut self) {
         while let Ok(answer) = self.answers.try_recv() {
             self.take_answer(answer);
@@ -40,7 +40,7 @@ impl<E: Env> ShareConsumer<E> {
         }
     }
 
-    /// A request must be under way.
+    /// Waits for the next response. A request must be in flight.
     pub(super) async fn next_answer(&mut self) {
         if let Some(answer) = self.answers.recv().await {
             self.take_answer(answer);
@@ -174,7 +174,8 @@ impl<E: Env> ShareConsumer<E> {
     }
 }
 
-/// A leader answers UNKNOWN_SERVER_ERROR while the group has no state for the partition.
+/// Whether an error may be transient. That includes UNKNOWN_SERVER_ERROR, which a leader returns while the group has no state for
+/// the partition.
 fn may_pass(error: &Error) -> bool {
     error.is_retriable()
         || matches!(error.code(), Some(ErrorCode::UnknownServerError | ErrorCode::FencedStateEpoch))

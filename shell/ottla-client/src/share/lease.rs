@@ -17,7 +17,7 @@ use crate::consumer::decode::BatchOpener;
 use crate::error::{Error, Result};
 use crate::topic_partition::TopicPartition;
 
-/// Connections for one call at a time: a broker answers the requests of a connection in order.
+/// A set of connections that serves one call at a time, because a broker responds to the requests of a connection in order.
 pub struct LeaseLine<E: Env> {
     client: Client<E>,
     lane: Lane,
@@ -41,13 +41,13 @@ pub struct ShareLease {
 /// The limits of one fetch under a lease.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaseTerms {
-    /// The most records to lock.
+    /// The maximum number of records to lock.
     pub records_max: i32,
-    /// The most bytes of batches to fetch.
+    /// The maximum number of bytes of batches to fetch.
     pub bytes_max: i32,
     /// How long the leader may wait for records if it has none.
     pub wait: Duration,
-    /// The leader first checks that nobody has changed the group's offsets.
+    /// Whether the leader must first check that nobody has changed the group's offsets.
     pub confirms: bool,
 }
 
@@ -78,7 +78,7 @@ pub struct LeasedRecords {
 
 /// The decompressed records of one fetch may have this many times its `bytes_max`, plus one record.
 const UNPACKED_TIMES: usize = 4;
-/// A lease has no member, but the requests need a name.
+/// The member id in the requests. A lease belongs to no member, but the field is required.
 const MEMBER_ID: Str = Str::from_static("lease");
 /// A session epoch that is only valid within an existing session. A leader without support for leases rejects it, and so locks
 /// nothing.
@@ -123,11 +123,11 @@ impl<E: Env> LeaseLine<E> {
         Ok(LeasedBatches { lease, answer, unpacked_bytes_max, came_at })
     }
 
-    /// Finishes the locked offsets that have no record, and releases those that were not read.
+    /// Acknowledges the locked offsets that have no record as gaps, and releases those that were not read.
     pub async fn settle_rest(&self, lease: &ShareLease, taken: &mut LeasedRecords) {
         let mut rest = AckQueue::default();
         taken.rest.drain(..).for_each(|(partition, ack)| rest.push(partition, ack));
-        // After a failure their locks expire, and the next take finds the gaps again.
+        // A failure can be ignored: the locks expire, and the next fetch finds the same offsets without records again.
         self.send(lease, rest).await;
     }
 

@@ -1,4 +1,5 @@
-//! Membership in a share group. A task sends the heartbeats. Nothing is revoked, so an assignment holds at once.
+//! Membership in a share group. A task sends the heartbeats. Share groups have no revocation step, so a new assignment takes effect
+//! at once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ struct BeatingMember<E: Env> {
 
 struct MemberStanding {
     topics: BTreeSet<Str>,
-    /// 0 while the member is not in the group.
+    /// The member epoch. It is 0 while the member is not in the group.
     epoch: i32,
     coordinator: Option<i32>,
     assigned: Arc<BTreeSet<SharePartitionId>>,
@@ -134,7 +135,8 @@ impl<E: Env> BeatingMember<E> {
             let wait = match self.beat(news).await {
                 Ok(interval) => {
                     (told, failing_since) = (Some(topics), None);
-                    // Kafka assigns nothing in its first answers to a new group, and its interval is long.
+                    // Apache Kafka assigns nothing in its first responses to a new group, and its heartbeat interval is long. So
+                    // heartbeat sooner while there is no assignment.
                     let is_waiting = self.standing.lock().assigned.is_empty();
                     pause = if is_waiting { pause.min(interval) } else { options.retry_backoff };
                     if is_waiting { pause } else { interval }
@@ -155,7 +157,7 @@ impl<E: Env> BeatingMember<E> {
         }
     }
 
-    /// `None` if the member has no reason to be in the group.
+    /// The topics to subscribe to. `None` if the member has no reason to be in the group.
     fn wanted_topics(&self) -> Option<Vec<Str>> {
         let standing = self.standing.lock();
         let is_active = self.client.env().now().since(standing.active_at) <= self.options.idle_max;
@@ -238,11 +240,11 @@ impl<E: Env> BeatingMember<E> {
             && let Ok(found) =
                 self.client.coordinator(CoordinatorKind::Group, &self.options.group).await
         {
-            // After another failure the member's session expires.
+            // If the request to leave fails, the member's session simply expires.
             let _ =
                 self.client.call(Target::Broker(found), self.lane, &request, Duration::ZERO).await;
         }
-        // This comes last: if `close` cancels this call, it must send the request again.
+        // Forget the coordinator only now: if `close` cancels this call, it needs the coordinator to send the request again.
         self.standing.lock().coordinator = None;
     }
 

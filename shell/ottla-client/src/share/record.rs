@@ -22,7 +22,7 @@ pub struct LockedRecord {
 }
 
 impl LockedRecord {
-    /// 1 at the first delivery. A change of the leader may lower it.
+    /// The number of times that the record has been delivered, starting at 1. A leader change may lower it.
     pub fn delivery_count(&self) -> i16 {
         self.delivery_count
     }
@@ -56,7 +56,7 @@ pub enum ShareAck {
     Renew = 4,
 }
 
-/// The leader's answer to the acknowledgement of one record.
+/// The leader's response to the acknowledgement of one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AckOutcome {
@@ -74,7 +74,7 @@ pub struct AckOutcome {
 /// A topic's id and a partition's number.
 pub(super) type SharePartitionId = (Uuid, i32);
 
-/// The origin of a lock.
+/// Identifies the lock on a record: the leader, the share session and the fetch that acquired it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LockOrigin {
     pub(super) broker: i32,

@@ -61,7 +61,7 @@ impl<E: Env> ShareConsumer<E> {
         }
     }
 
-    /// Asks the leaders for records. Returns when to call this again if no answer comes before: `deadline` at the latest.
+    /// Asks the leaders for records. Returns when to call this again if no response comes before: `deadline` at the latest.
     pub(super) fn send_fetches(&mut self, limit: usize, deadline: MonoTime) -> MonoTime {
         let (now, mut by_leader) = (self.client.env().now(), self.by_leader());
         let mut next = self.request_metadata().map_or(deadline, |at| at.min(deadline));
@@ -176,7 +176,7 @@ impl<E: Env> ShareConsumer<E> {
         let request = ShareFetchRequest {
             group_id: Some(self.options.group.clone()),
             member_id: Some(self.membership.member_id().clone()),
-            // Rounded up, or the last millisecond of a poll would be a busy loop.
+            // Round up, because otherwise the last millisecond of a poll would be a busy loop.
             max_wait_ms: i32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX),
             min_bytes: 1,
             max_bytes: self.options.fetch_max_bytes,
@@ -215,7 +215,7 @@ impl<E: Env> ShareConsumer<E> {
 
     /// Closes the sessions, which releases their records.
     pub(super) async fn close_sessions(&mut self) {
-        // A fetch in flight may still return gaps, which must be acknowledged.
+        // A fetch in flight may still acquire offsets without records (gaps), which must be acknowledged.
         while self.sessions.values().any(|session| session.request.is_some()) {
             self.next_answer().await;
             self.send_acks();

@@ -21,7 +21,7 @@ pub(super) type NamedPartitions = BTreeMap<SharePartitionId, Str>;
 pub(super) struct LeaderSession<E: Env> {
     /// Tells this session from earlier ones with the same broker.
     pub(super) number: u64,
-    /// `None` until the first fetch is answered.
+    /// The session's connection. `None` until the first fetch has got its response.
     pub(super) connection: Option<Arc<Connection<E>>>,
     /// The session epoch of the next request.
     pub(super) epoch: i32,
@@ -36,7 +36,7 @@ pub(super) struct LeaderSession<E: Env> {
     pub(super) trouble: Option<SessionError>,
 }
 
-/// Fetches have failed since the last good answer.
+/// Fetches have failed since the last good response.
 #[derive(Clone, Copy)]
 pub(super) struct SessionError {
     pub(super) since: MonoTime,

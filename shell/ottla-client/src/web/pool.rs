@@ -22,16 +22,16 @@ pub struct ConnectionPool<E: Env> {
     env: E,
     address: WebAddress,
     tls: Option<ClientTls>,
-    /// Each with the end of its last request. The most recent one is last.
+    /// The idle connections, each with the time at which its last request ended. The most recently used one is last.
     idle: Mutex<Vec<(RequestSender, MonoTime)>>,
 }
 
-/// Why a request has no answer. The texts contain nothing of the URL's path and query, which may hold a secret.
+/// Why a request has no response. The texts contain nothing of the URL's path and query, which may hold a secret.
 #[derive(Debug)]
 pub enum RequestFailure {
     /// No request can reach the server: there is no connection, the handshake fails, or it does not speak HTTP.
     Unreachable(io::Error),
-    /// The server has closed the connection after this request, without an answer.
+    /// The server has closed the connection after this request, without a response.
     Closed(io::Error),
     /// The server has accepted the connection, and has not answered in time.
     TimedOut,
@@ -49,13 +49,13 @@ impl<E: Env> ConnectionPool<E> {
         ConnectionPool { env, address, tls, idle: Mutex::default() }
     }
 
-    /// Sends a request, and returns the head of the answer. The body is discarded. It follows no redirect.
+    /// Sends a request, and returns the head of the response. The body is discarded. It follows no redirect.
     ///
     /// A server may close an idle connection at any moment, also while a request is on its way. So a request that fails on a
     /// reused connection is sent once more on a new one, and the server may see it twice.
     ///
     /// # Errors
-    /// If there is no answer within `time_limit`, which does not include the time to connect.
+    /// If there is no response within `time_limit`, which does not include the time to connect.
     pub async fn send(
         &self,
         request: Request<Bytes>,
@@ -155,7 +155,8 @@ async fn discard(mut body: Incoming) -> bool {
 }
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
-/// Routers forget an idle connection without closing it. A request on it would wait for its whole time limit.
+/// A connection that has been idle for this long is not reused. Routers drop idle connections without closing them, and a request
+/// on such a connection would wait for its whole time limit.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 const BODY_BYTES_MAX: usize = 4 << 10;
 const BODY_WAIT_MAX: Duration = Duration::from_secs(1);

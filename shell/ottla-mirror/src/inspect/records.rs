@@ -65,7 +65,8 @@ impl<E: Env> MirrorInspection<'_, E> {
                     self.add(MirrorVerdict::Fault, thing, fault);
                 }
             }
-            // A new value of a key would go to another partition, and the old one would stay for good.
+            // If a compacted topic has another partition count in the target, a key's next value would go to another partition, and
+            // its old value would never be removed.
             let moves_keys = is_compacted && copy.partitions.len() != original.partitions.len();
             if let Some(total) = total.filter(|_| !moves_keys) {
                 let unit = if is_compacted { "key" } else { "record" };
@@ -116,7 +117,7 @@ impl<E: Env> MirrorInspection<'_, E> {
             .and_then(|one| one.map_err(|fault| self.add(MirrorVerdict::Fault, thing, fault)).ok()))
     }
 
-    /// Waits while a running mirror gets nearer to these end offsets. Returns its positions.
+    /// Waits as long as a running mirror makes progress towards these end offsets. Returns the mirror's positions in the source.
     async fn await_mirror(
         &self,
         routes: &[Arc<CopyRoute>],

@@ -17,7 +17,7 @@ use crate::report::MirrorVerdict::Fault;
 use crate::state_topic::{state_topic, transactional_id};
 
 impl<E: Env> MirrorInspection<'_, E> {
-    /// `missing` are the topics that the target lacks.
+    /// Checks the permissions that copying needs in the target. `missing` are the topics that the target lacks.
     pub(super) async fn copy_rights(
         &mut self,
         missing: &[&Topic],
@@ -41,7 +41,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         self.require_in_target(growing.map(|(_, copy)| copy.name.clone()).collect(), &[Alter])
             .await?;
         self.require_in_target(vec![state_topic(&name)], &[Read, Write]).await?;
-        // A broker checks the right first. No producer has this id, so the request ends no transaction.
+        // Probe the permission with EndTxn, for which a broker checks authorization first. No producer has this producer id, so the
+        // request ends no transaction.
         let id = transactional_id(&name);
         let request = EndTxnRequest {
             transactional_id: id.clone(),
@@ -60,7 +61,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         Ok(())
     }
 
-    /// The topics need not exist.
+    /// Checks that the mirror has a permission on topics in the target. The topics need not exist.
     pub(super) async fn require_in_target(
         &mut self,
         topics: Vec<Str>,

@@ -1,4 +1,5 @@
-//! The topics' part of an inspection: which are chosen, what the target needs for them, and the rights on them.
+//! The part of a dry run or of `verify` that concerns topics: which are selected, what the target needs for them, and the
+//! permissions on them.
 
 use ottla_client::admin::AclOperation;
 use ottla_client::cluster::Topic;

@@ -112,7 +112,7 @@ fn the_lag_and_the_losses_are_known_while_the_target_is_gone() {
         until(env, &running, |all| all.records == 70 && all.lag == Some(0) && all.lost == 30).await;
         assert_eq!(target.numbers("t").await, Vec::from_iter((0..10).chain(40..100)));
 
-        // A loss while no mirror runs.
+        // The source loses records while no mirror is running.
         drop(running);
         source.write("t", 100..110).await;
         source.admin().delete_records(&partition, 105).await.unwrap();

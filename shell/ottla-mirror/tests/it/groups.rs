@@ -24,7 +24,7 @@ fn a_group_goes_on_in_the_target_at_the_record_where_it_stands_in_the_source() {
             source.write("t", round * 10..round * 10 + 10).await;
         }
         set(source, "other", 50).await;
-        // Forwards, backwards, and before the first copied record.
+        // Move the group's offset forwards, backwards, and to before the first copied record.
         for (offset, next) in [(33, 33), (75, 75), (41, 41), (5, 20)] {
             set(source, "billing", offset).await;
             catch_up((source, target), options()).await;
@@ -77,7 +77,7 @@ fn a_group_far_behind_many_transactions_repeats_nothing() {
                 }
             }
             transaction.commit().await.unwrap();
-            // The mirror's marker is newer than all records.
+            // The mirror's transaction marker gets a newer timestamp than all records.
             if turn == 0 {
                 catch_up((source, target), all_topics()).await;
             }
@@ -183,7 +183,8 @@ fn finished_jobs_behind_an_open_one_stay_finished() {
     });
 }
 
-/// Takes jobs until the queue has none for a while. Accepts those that `finishes`, and returns the numbers of all.
+/// Consumes records in a share group until none arrives for a while. Accepts those for which `finishes` is true, and returns the
+/// numbers of all.
 async fn work(site: &Site<'_>, topic: &'static str, finishes: impl Fn(i64) -> bool) -> Vec<i64> {
     let mut worker = ShareConsumer::new(site.client(), ShareConsumerOptions::new("workers"));
     worker.subscribe([topic]);

@@ -23,7 +23,7 @@ fn a_new_schema_is_in_the_target_before_its_first_record() {
         assert_eq!(listed(target).await, ["other-value 1 1", "t-key 1 3", "t-value 1 2"]);
         assert_eq!(add(target, "own-value", "Own", None).await, 4);
 
-        // Both sides give the next id. Records with it would decode wrongly.
+        // Both registries assign the same next id to different schemas. Copied records with that id would be decoded wrongly.
         add(source, "shop.Late", "Late", None).await;
         source.write("t", 2..5).await;
         until(&source.env, &running, |all| all.blocked == 1 && all.lag == Some(3)).await;

@@ -17,7 +17,7 @@ use ottla_protocol::Str;
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 
-/// One cluster. All have the same id, as clusters from one compose file do.
+/// One simulated cluster. All clusters have the same cluster id, as clusters from one compose file do.
 pub(crate) struct Site<'a> {
     sim: &'a Sim,
     machines: SimCluster,
@@ -66,7 +66,7 @@ pub(crate) async fn catch_up(
     mirror.progress().summary(env.now())
 }
 
-/// Why a copy to the present end fails.
+/// Runs a one-off mirror that is expected to fail, and returns its error message.
 pub(crate) async fn refusal(sites: (&Site<'_>, &Site<'_>), options: MirrorOptions) -> String {
     let options = MirrorOptions { until_caught_up: true, ..options };
     mirror(&sites.0.env, sites, options).ended().await.unwrap_err().to_string()

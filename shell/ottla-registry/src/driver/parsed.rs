@@ -1,4 +1,4 @@
-//! Parsed schemas, for code that encodes or decodes records. The caller checks rights.
+//! Looks up parsed schemas, for code that encodes or decodes records. The caller must check permissions.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use ottla_schema::registry::{Registry, RegistryError};
 use super::{Replayed, SchemaRegistry};
 use crate::aside::aside;
 
-/// The state between two rounds.
+/// The reader's state, which is kept from one round to the next.
 #[derive(Default)]
 pub(super) struct SchemaReader {
     /// A new state machine that is replaying the topic from its start. The old one serves queries meanwhile.
@@ -25,7 +25,7 @@ pub(super) struct SchemaReader {
 pub(super) struct FetchedSchemas {
     pub(super) records: Vec<Record>,
     next_offset: i64,
-    /// The offsets that the batches account for, with those of transaction markers.
+    /// The number of offsets that the fetched batches cover, including those of transaction markers.
     present: i64,
 }
 
@@ -33,12 +33,13 @@ pub(super) struct FetchedSchemas {
 const ROUND_TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The age up to which known schemas are served without checking the topic for changes.
 const TRUSTED_FOR: Duration = Duration::from_secs(1);
-/// The same after a failed check. A topic without a leader must not slow down every request.
+/// The time for which known schemas are served unchecked after a check has failed. A topic without a leader must not slow down
+/// every request.
 const TRUSTED_AFTER_FAILURE: Duration = Duration::from_secs(15);
 /// Time limit for an optional check for changes. After it, the cached state is used.
 const REFRESH_MAX: Duration = Duration::from_secs(1);
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
-/// Most skipped records of one fetch that are logged.
+/// The maximum number of skipped records that are logged for one fetch.
 const WARNINGS_MAX: usize = 5;
 
 impl SchemaRegistry {
@@ -62,7 +63,8 @@ impl SchemaRegistry {
         reader.last_round.1.clone().map_or(Ok(()), Err)
     }
 
-    /// Catches up if that is quick. It never starts the initial load.
+    /// Reads the topic's new records, but gives up if that takes long. It does nothing before the topic has been read for the first
+    /// time.
     pub async fn refresh(&self) {
         if self.state().is_none() {
             return;
@@ -124,8 +126,8 @@ impl SchemaRegistry {
         Ok(())
     }
 
-    /// Replays the new records. False if compaction has taken some: a tombstone may be among them, so the topic must be
-    /// read from its start.
+    /// Replays the new records. Returns false if compaction has removed some of them: a tombstone may have been among those, so the
+    /// topic must be read again from its start.
     async fn follow(&self, mut from: i64, end: i64) -> Result<bool, Error> {
         while from < end {
             let fetched = match self.fetch(from).await {
@@ -143,7 +145,7 @@ impl SchemaRegistry {
         Ok(true)
     }
 
-    /// `None` if no committed batch is at or after the offset.
+    /// Fetches and decodes records. Returns `None` if there is no committed batch at or after the offset.
     pub(super) async fn fetch(&self, from: i64) -> Result<Option<FetchedSchemas>, Error> {
         let fetched = decode(&self.topic.fetch(from).await?, from).map_err(|error| {
             let topic = &self.options.topic;
@@ -189,7 +191,7 @@ fn decode(bytes: &Bytes, from: i64) -> Result<FetchedSchemas, BatchError> {
     let mut fetched = FetchedSchemas { records: Vec::new(), next_offset: from, present: 0 };
     for batch in batches(bytes) {
         let (header, batch) = match batch {
-            // Brokers cut an answer at its size limit.
+            // Brokers cut a fetch response at its size limit, so the last batch may be incomplete.
             Err(BatchError::Truncated { .. }) if fetched.next_offset > from => break,
             batch => batch?,
         };

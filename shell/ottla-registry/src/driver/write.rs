@@ -1,5 +1,5 @@
-//! Applies changes with optimistic concurrency: decides on the state at the end of the topic, and decides again if another node has
-//! appended first.
+//! Applies changes to the registry with optimistic concurrency. A writer decides which records to append from the state at the end
+//! of `_schemas`, and decides again if another node has appended first.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::topic::Asking;
 
 /// A change retries for this long. Clients of the registry wait for 30 s or more.
 const WRITE_TIME_LIMIT: Duration = Duration::from_secs(20);
-/// A writer whose decision takes longer lets the others write while it decides again.
+/// If computing a change takes longer than this, the writer lets other writers go ahead while it computes the change again.
 const SLOW_DECISION: Duration = Duration::from_millis(250);
 
 /// Says whose batch is at the offset for which this writer's batch was made.
@@ -66,7 +66,7 @@ impl SchemaRegistry {
             if has_waited {
                 turn = Some(self.writer.lock().await);
             }
-            // The previous writer has probably made this decision stale.
+            // If this writer had to wait for another one, the state on which it decided may have changed since.
             let is_outdated =
                 has_waited && self.state().is_none_or(|now| Some(now.next_offset) != end);
             if !is_outdated && self.commit(end, &records, &mut is_checked, deadline).await? {
@@ -102,7 +102,8 @@ impl SchemaRegistry {
         Ok(hosts)
     }
 
-    /// Appends records at `end`, which is `None` without a topic. False if the change must be decided again.
+    /// Appends records at the offset `end`, which is `None` if the topic does not exist. Returns false if the change must be
+    /// decided again.
     async fn commit(
         &self,
         end: Option<i64>,
@@ -132,13 +133,13 @@ impl SchemaRegistry {
                 }
                 Err(error) => self.pause_after(&error, deadline).await?,
             }
-            // Finds the new leader. The next attempt reports a failure.
+            // Refresh the metadata to find the new leader. If that fails, the next attempt reports the error.
             let _repeated = self.topic.end().await;
         };
         match holder {
             OffsetHolder::Another => Ok(false),
             OffsetHolder::Ours => {
-                // The change is committed. If this fails, the next request reads it.
+                // The change is committed. If reading it back fails here, the next request reads it.
                 let _logged = self.catch_up().await;
                 Ok(true)
             }
@@ -148,7 +149,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// May be repeated with the same batch: the log takes it at most once.
+    /// Appends a batch. The call may be repeated with the same batch, because the log accepts it at most once.
     async fn append(
         &self,
         offset: i64,
@@ -204,7 +205,7 @@ impl SchemaRegistry {
     }
 }
 
-/// Whether the log has a batch for this offset, or for a later one.
+/// Whether the error means that the log already has a batch for this offset, or for a later one.
 fn is_taken(error: &Error) -> bool {
     matches!(
         error.code(),

@@ -163,7 +163,8 @@ fn an_idle_registry_does_not_miss_a_delete() {
     });
 }
 
-/// Goal: without its topic, a registry serves the schemas that it knows, and neither accepts nor denies others.
+/// Goal: a registry that cannot read its topic still serves the schemas that it knows. It accepts no new schema, and does not claim
+/// that an unknown one is missing.
 #[test]
 fn a_registry_that_cannot_read_does_not_guess() {
     World::run(1, async |world| {
@@ -208,7 +209,7 @@ fn a_long_read_blocks_no_write() {
     });
 }
 
-/// A batch with an empty string of this schema.
+/// A batch with one record, whose value is an empty string encoded with the schema of this id.
 fn batch(id: u8) -> Bytes {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.push(0, None, Some(&[0, 0, 0, 0, id, 0]), &[]);

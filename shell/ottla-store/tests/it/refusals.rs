@@ -1,4 +1,4 @@
-//! Wrong URLs, and the answers of a server on loopback that refuses everything.
+//! Wrong URLs, and the responses of a server on loopback that refuses everything.
 
 use std::net::SocketAddr;
 

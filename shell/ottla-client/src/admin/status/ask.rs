@@ -24,11 +24,11 @@ use crate::topic_partition::TopicPartition;
 
 /// Time limit for all requests together, except the one for `min.insync.replicas`.
 const ASK_MAX: Duration = Duration::from_millis(1300);
-/// Limit for the question about `min.insync.replicas`, asked only if replicas are missing.
+/// The time limit for reading `min.insync.replicas`, which is needed only if replicas are missing.
 const MIN_INSYNC_MAX: Duration = Duration::from_millis(300);
-/// Nodes that are asked about the whole cluster. All others are asked only about themselves.
+/// The number of nodes that are asked about the whole cluster. All others are asked only about themselves.
 const CLUSTER_REPORTERS_MAX: usize = 3;
-/// Answers waiting to be read; nodes with more answers wait.
+/// The capacity of the channel for the nodes' responses. When it is full, the senders wait.
 const REPORTS_MAX: usize = 64;
 
 /// Result of contacting a node at its address.
@@ -38,11 +38,11 @@ pub enum NodeContact {
     Answers,
     /// The machine or the network refused the connection.
     Gone,
-    /// The address did not refuse the connection, and no answer came.
+    /// The address did not refuse the connection, and no response came.
     Silent,
 }
 
-/// A node's answers about itself.
+/// A node's responses about itself.
 #[derive(Debug, Clone, Default)]
 pub(super) struct NodeAnswers {
     pub(super) contact: Option<NodeContact>,
@@ -53,7 +53,7 @@ pub(super) struct NodeAnswers {
     pub(super) is_closed: bool,
 }
 
-/// The answers of all nodes.
+/// The responses of all nodes.
 #[derive(Debug, Default)]
 pub(super) struct ClusterAnswers {
     pub(super) cluster_id: String,
@@ -70,7 +70,7 @@ pub(super) struct ClusterAnswers {
     pub(super) min_insync: BTreeMap<Str, usize>,
 }
 
-/// One answer. Reports on the whole cluster carry the address of the node that sent them.
+/// One response. Reports on the whole cluster carry the address of the node that sent them.
 enum NodeReport {
     Node(i32, NodeAnswers),
     Topics(Arc<str>, Cluster),
@@ -81,7 +81,7 @@ enum NodeReport {
     ControllerBuilds(BTreeMap<i32, NodeBuild>),
 }
 
-/// State shared by the tasks of one round.
+/// The state that the tasks of one status query share.
 struct AskRound<E: Env> {
     client: Client<E>,
     options: ClientOptions,
@@ -245,7 +245,8 @@ async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
     report_cluster(round, connection).await;
 }
 
-/// Answers arrive in the order of the questions. The one that needs the controller comes last, because it may wait.
+/// Asks a node about the whole cluster. A connection returns its responses in the order of the requests, so the request that needs
+/// the controller is sent last, because it may have to wait.
 async fn report_cluster<E: Env>(round: Arc<AskRound<E>>, connection: Connection<E>) {
     if round.cluster_reporters.fetch_add(1, Ordering::Relaxed) >= CLUSTER_REPORTERS_MAX {
         return;
@@ -311,7 +312,7 @@ async fn min_insync<E: Env>(
         request_timeout: MIN_INSYNC_MAX,
         ..ClientOptions::default()
     };
-    // A connection of its own: on the shared one, an earlier question may still wait for the controller.
+    // Use a new connection, because on the shared one an earlier request may still be waiting for the controller.
     let asked = client.env().timeout(MIN_INSYNC_MAX, async {
         let reporter = answers.brokers.iter().find(|broker| broker.address() == address);
         let connection =

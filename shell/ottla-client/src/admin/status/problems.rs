@@ -9,7 +9,8 @@ use crate::admin::health;
 
 /// A voter with more unread metadata records than this would delay the next election.
 const METADATA_LAG_MAX: i64 = 1_000;
-/// A live voter fetches twice a second. One that is gone falls behind by only two records a second.
+/// A voter that has not caught up for this long counts as lagging. A live voter fetches twice a second. The lag in records is not
+/// enough to tell, because an idle metadata log grows by only two records a second.
 const METADATA_AGE_MAX_MS: i64 = 5_000;
 const NAMED_REPLICAS_MAX: usize = 5;
 
@@ -29,7 +30,7 @@ impl ClusterStatus {
         problems(self)
     }
 
-    /// Work in progress that somebody asked for, and leftovers. These are not problems.
+    /// Notes about requested work that is in progress, and about what such work has left behind. These are not problems.
     pub fn notes(&self) -> Vec<String> {
         notes(self)
     }
@@ -143,7 +144,7 @@ fn findings(view: &ClusterStatus) -> impl Iterator<Item = ClusterProblem> {
     kinds.into_iter().map(|(problem, places)| ClusterProblem { problem, places })
 }
 
-/// A broker that does not answer is reported as such, not as a slow voter.
+/// Whether a voter lags behind the metadata log. A broker that does not respond is reported as unreachable instead.
 fn is_lagging_voter(node: &NodeStatus) -> bool {
     let is_there = node.broker.as_ref().is_none_or(|broker| broker.contact == NodeContact::Answers);
     node.is_voter && is_there && node.is_behind_quorum()
@@ -158,7 +159,7 @@ fn is_nearly_full(dir: &LogDirStatus) -> bool {
     !dir.is_offline && dir.space.is_some_and(|(free, total)| health::is_nearly_full(free, total))
 }
 
-/// "2:/data (3% free)"
+/// Describes each selected log directory, in the form "2:/data (3% free)".
 fn log_dirs(view: &ClusterStatus, is_wanted: impl Fn(&LogDirStatus) -> bool) -> Vec<String> {
     let dirs = view.nodes.iter().flat_map(|node| {
         let dirs = node.broker.iter().flat_map(|broker| &broker.log_dirs);

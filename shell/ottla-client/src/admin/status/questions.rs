@@ -37,7 +37,7 @@ pub struct LogDirStatus {
     pub is_offline: bool,
     /// Free and total bytes, if the node reports them.
     pub space: Option<(u64, u64)>,
-    /// `None` for Apache Kafka and for earlier releases.
+    /// The state of the directory's background check for corruption. `None` for Apache Kafka and for earlier releases of Ottla.
     pub scrub: Option<ScrubStatus>,
 }
 

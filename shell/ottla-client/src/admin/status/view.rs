@@ -15,7 +15,8 @@ use crate::cluster::Partition;
 use crate::node_build::NodeBuild;
 use crate::topic_partition::TopicPartition;
 
-/// A running observer fetches twice a second. The leader keeps listing a stopped observer for minutes, so age must decide.
+/// An observer that has not fetched for this long counts as gone. A running one fetches twice a second, but the leader keeps
+/// listing a stopped one for minutes.
 const OBSERVER_AGE_MAX_MS: i64 = 2_000;
 
 /// A node of a cluster.
@@ -28,9 +29,9 @@ pub struct NodeStatus {
     pub address: Option<String>,
     /// The broker's `broker.rack`, if it has one.
     pub rack: Option<String>,
-    /// `None` unless the node runs Ottla 0.4.0 or later, and answers.
+    /// The node's version and commit. `None` unless the node responds and runs Ottla 0.4.0 or later.
     pub build: Option<NodeBuild>,
-    /// `None` for a node that is no broker.
+    /// The node's state as a broker. `None` for a node that is not a broker.
     pub broker: Option<BrokerStatus>,
     /// The node is a voter of the metadata quorum.
     pub is_voter: bool,
@@ -80,11 +81,11 @@ pub struct PartitionStates {
     pub without_leader: Vec<String>,
     /// The leaderless partitions whose brokers are all up, but have lost the directories that held the replicas.
     pub on_lost_disks: Vec<String>,
-    /// The leader does not answer, and no other has been elected yet.
+    /// The partitions whose leader does not respond, and for which no other has been elected yet.
     pub leader_away: Vec<String>,
     /// The partitions with a replica that is out of sync. Replicas that a reassignment adds do not count.
     pub under_replicated: Vec<String>,
-    /// Somebody asked for other replicas, and the move is in progress.
+    /// The partitions with a reassignment in progress.
     pub moving: Vec<String>,
     /// Partitions whose leader is not the first of their replicas.
     pub not_preferred: usize,
@@ -102,14 +103,14 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// The partitions that have a problem, grouped by the problem.
     pub partitions: PartitionStates,
-    /// The partitions that lack a leader or a replica in sync, in order.
+    /// The partitions that have no leader or have a replica that is out of sync, in order.
     pub ailing: Vec<(Str, Partition)>,
     /// The reassignments in progress.
     pub moves: BTreeMap<TopicPartition, Reassignment>,
     pub(super) balancer_findings: Vec<BalancerFinding>,
 }
 
-/// Combines the answers of all nodes.
+/// Combines the responses of all nodes.
 pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
     let mut nodes: BTreeMap<i32, NodeStatus> = BTreeMap::new();
     for broker in &answers.brokers {
@@ -185,7 +186,7 @@ fn of_broker(
     let own = own.cloned().unwrap_or_default();
     let status = BrokerStatus {
         is_unfenced: !broker.fenced,
-        // No answer came in time.
+        // No response came in time.
         contact: own.contact.unwrap_or(NodeContact::Silent),
         is_closed: own.is_closed,
         is_slow: slow.is_some(),
@@ -203,7 +204,7 @@ fn of_broker(
     }
 }
 
-/// A node that is listed as a replica and is not registered.
+/// The status of a broker that is listed as a replica but is not registered.
 fn unregistered() -> BrokerStatus {
     BrokerStatus {
         is_unfenced: false,

@@ -1,4 +1,4 @@
-//! Adds the committed offsets to a survey of groups.
+//! Adds the committed offsets to a survey, which is a snapshot of all groups with their members and their lag.
 
 use ottla_env::Env;
 use ottla_protocol::Str;

@@ -1,4 +1,6 @@
 //! Adds the end offsets of the partitions to a survey of groups, and the first record that each group has not read.
+//!
+//! A survey is a snapshot of all groups with their members and their lag. A row is one partition of one group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +68,8 @@ impl<E: Env> Admin<E> {
         read.fill(groups.iter_mut(), self.client.env().wall_ms());
     }
 
-    /// Without an answer, the lag counts all offsets after the committed one and has no age.
+    /// Asks the leaders for the first unread record after each committed offset. If a leader does not report it, the lag counts all
+    /// offsets after the committed one, and has no age.
     async fn ask_next_records(&self, read: &mut ReadPartitions, mut failed: FailedBrokers) {
         for (_, answer) in self.round(read.requests(TIME_ASKER), &mut failed).await {
             read.each_answer(&answer, ReadPartition::add_next);
@@ -148,7 +151,7 @@ impl ReadPartitions {
         by_leader.into_iter().map(|(leader, topics)| (leader, request(topics))).collect()
     }
 
-    /// Calls `take` with each answer that has no error.
+    /// Calls `take` with each partition of the response that has no error.
     fn each_answer(
         &mut self,
         answer: &ListOffsetsResponse,

@@ -1,4 +1,4 @@
-//! Adds the members to a survey of groups. Each type of group has its own request.
+//! Adds the members to a survey, which is a snapshot of all groups with their lag. Each type of group has its own describe request.
 
 use ottla_env::Env;
 use ottla_protocol::Str;
@@ -72,7 +72,8 @@ impl<E: Env> Admin<E> {
 }
 
 impl GroupOverview {
-    /// Names the member of each partition, adds the partitions without an offset, and sorts all.
+    /// Records which member reads each partition, adds the assigned partitions that have no committed offset, and sorts the
+    /// partitions.
     fn add_assignments(&mut self) {
         for (at, member) in self.members.iter().enumerate() {
             let rows = member.assignment.iter();
@@ -104,7 +105,7 @@ fn share_members(group: &share_group_describe_response::DescribedGroup) -> Vec<G
     members.collect()
 }
 
-/// A task reads one partition of each input of its subtopology.
+/// Converts the members of a streams group. A task reads one partition of each input topic of its subtopology.
 fn streams_members(group: &streams_group_describe_response::DescribedGroup) -> Vec<GroupMember> {
     let parts =
         || group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());

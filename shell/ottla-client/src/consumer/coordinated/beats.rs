@@ -1,4 +1,4 @@
-//! Heartbeats of a member, and its reactions to the answers.
+//! Heartbeats of a member, and its reactions to the responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use super::{MemberEvent, MemberProfile, WantedTopics};
 use crate::client::{Client, CoordinatorKind, Lane, Target};
 use crate::error::{Error, Result};
 
-/// Epochs by which a member leaves: for good, or for a short time.
+/// The member epochs with which a heartbeat leaves the group: permanently, or temporarily as a static member.
 const LEAVE: i32 = -1;
 const LEAVE_FOR_A_WHILE: i32 = -2;
 
-/// Time of the next heartbeat, decided by the answer to the last one.
+/// Time of the next heartbeat, decided by the response to the last one.
 #[derive(Debug, PartialEq, Eq)]
 enum NextBeat {
     After(Duration),
@@ -62,7 +62,7 @@ pub(super) async fn run<E: Env>(
             }
             NextBeat::Retry => {
                 coordinator = None;
-                // The coordinator may have missed a heartbeat, or the answer was lost.
+                // The coordinator may have missed a heartbeat, or the response was lost.
                 state.with(|fields| fields.reported = None);
                 env.sleep(pause).await;
                 pause = (pause * 2).min(options.retry_backoff_max);
@@ -70,7 +70,7 @@ pub(super) async fn run<E: Env>(
         }
         let idle = state.with(|fields| env.now().since(fields.polled));
         if idle > profile.rebalance_timeout && !is_stopped(&state) {
-            // The application is stuck: others take over its partitions.
+            // The application has stopped polling, so leave the group and let other members take over its partitions.
             let _ =
                 send(&client, lane, &profile, &mut coordinator, &farewell(&profile, &state)).await;
             state.with(|fields| fields.event = Some(MemberEvent::Lost));

@@ -15,7 +15,7 @@ pub(super) type PartitionsById = BTreeMap<Uuid, Vec<i32>>;
 
 pub(super) struct SharedMember {
     inner: Mutex<MemberFields>,
-    /// Ends the wait before the next heartbeat.
+    /// Notified to send the next heartbeat at once.
     beat: Notify,
     /// Wakes the consumer's poll.
     wake: Arc<Notify>,
@@ -39,12 +39,12 @@ pub(super) struct SentKinds {
 
 pub(super) struct MemberFields {
     pub(super) member_id: Str,
-    /// 0 while the member is not in the group.
+    /// The member epoch. It is 0 while the member is not in the group.
     pub(super) epoch: i32,
     pub(super) topics: WantedTopics,
     /// Partitions that the consumer reads.
     pub(super) owned: PartitionsById,
-    /// `None`: the next heartbeat repeats everything.
+    /// What the coordinator is known to have received. With `None`, the next heartbeat sends all fields again.
     pub(super) reported: Option<Reported>,
     pub(super) sent: SentKinds,
     /// Partitions that the consumer is to read.

@@ -1,5 +1,5 @@
-//! Sends batches to a small model of a broker that loses requests and answers. Every record must be in the log exactly
-//! once and in order.
+//! Sends batches to a small model of a broker that loses requests and responses. Every record must be in the log exactly once and
+//! in order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ fn partition() -> TopicPartition {
     TopicPartition::new("t", 0)
 }
 
-/// The sending task as a synchronous type. The test decides when answers arrive.
+/// The sending task as a synchronous type. The test decides when responses arrive.
 struct Sender {
     accumulator: Accumulator,
     broker: Broker,
@@ -181,7 +181,8 @@ fn an_expired_batch_is_returned() {
     );
 }
 
-/// A commit waits until no batch is unfinished. Then it must see that one was not delivered.
+/// Goal: an expired batch fails its transaction at once. A commit waits until no batch is unfinished, and must then see the
+/// failure.
 #[test]
 fn an_expired_batch_fails_its_transaction_at_once() {
     let options =
@@ -224,9 +225,8 @@ fn nothing_overtakes_the_first_batch_of_a_producer_id() {
     }
 }
 
-/// Goal: if a batch expires and the producer gets a new id, the batches after it are still logged exactly once. Method:
-/// two batches are in flight. Both or neither reach the log, and their answers are lost. The first one expires, the
-/// second one is retried.
+/// Goal: if a batch expires and the producer gets a new id, the batches after it are still logged exactly once. Method: two batches
+/// are in flight. Both or neither reach the log, and their responses are lost. The first one expires, the second one is retried.
 #[test]
 fn a_new_producer_id_duplicates_no_record() {
     for is_logged in [true, false] {
@@ -367,7 +367,8 @@ fn an_overtaken_batch_is_not_sent_under_a_new_id() {
     }
 }
 
-/// The batch may be in the log, if the topic's limit was lowered after its first attempt.
+/// Goal: the halves of a split batch are marked as in doubt if an earlier response was lost. The whole batch may be in the log, if
+/// the topic's size limit was lowered after its first attempt.
 #[test]
 fn the_parts_of_a_batch_whose_answer_was_lost_are_in_doubt() {
     let memory = Arc::new(Semaphore::new(10));

@@ -1,4 +1,4 @@
-//! The problems that are reported in typical failures. The tests make up the nodes' answers and run no cluster.
+//! The problems that are reported in typical failures. The tests make up the nodes' responses and run no cluster.
 
 use std::collections::BTreeMap;
 
@@ -123,7 +123,8 @@ fn one_node_is_killed_or_stopped() {
     );
 }
 
-/// The remaining node has no controller, and its metadata is from before the failure.
+/// Goal: the failure of two of three nodes is reported, although the remaining node has no controller and its metadata is from
+/// before the failure.
 #[test]
 fn two_of_three_are_gone() {
     let mut answers = answers();

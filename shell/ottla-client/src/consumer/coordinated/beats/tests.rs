@@ -30,7 +30,7 @@ fn named() -> WantedTopics {
     WantedTopics::Named(vec![Str::from("t")])
 }
 
-/// Sends a heartbeat. Its answer assigns these partitions, if any are given.
+/// Sends a heartbeat. Its response assigns these partitions, if any are given.
 fn beat(member: &SharedMember, assigned: Option<&[i32]>) -> ConsumerGroupHeartbeatRequest {
     let (request, reported) = member.with(|fields| next_request(&profile(), fields));
     let topic = |partitions: &[i32]| TopicPartitions {
@@ -83,7 +83,7 @@ fn a_newer_assignment_waits_for_the_next_poll() {
     assert_eq!(member.poll(MonoTime::default()), None);
 }
 
-/// Goal: a new subscription replaces one of the other kind, also if the heartbeat between them got no answer.
+/// Goal: a new subscription replaces one of the other kind, also if the heartbeat between them got no response.
 #[test]
 fn a_lost_heartbeat_keeps_no_old_subscription() {
     let member = member(named());
