@@ -14,7 +14,7 @@ thread_local! {
     static LIMIT: Cell<isize> = const { Cell::new(isize::MAX) };
 }
 
-/// The largest peak of any execution beyond four times its input.
+/// The highest memory use of any execution so far, minus four times the size of its input.
 static MOST: AtomicUsize = AtomicUsize::new(0);
 /// The next peak to report must be larger than this.
 static REPORT_ABOVE: AtomicUsize = AtomicUsize::new(0);
@@ -43,7 +43,7 @@ unsafe impl GlobalAlloc for CountedAllocator {
     }
 
     unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // Both blocks exist while the bytes are copied.
+        // Count the new block before releasing the old one, because both exist while the bytes are copied.
         add(size);
         let moved = unsafe { System.realloc(at, layout, size) };
         take(layout.size());
@@ -102,7 +102,7 @@ pub fn within(input: usize, constant: usize, body: impl FnOnce()) {
     }
 }
 
-/// The largest peak of any execution beyond four times its input.
+/// Returns the highest memory use of any execution so far, minus four times the size of its input.
 pub fn most() -> usize {
     MOST.load(Ordering::Relaxed)
 }

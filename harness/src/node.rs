@@ -12,7 +12,7 @@ use crate::wait::poll;
 
 /// Limit for a start, with the recovery of a large log.
 const START_LIMIT: Duration = Duration::from_secs(120);
-/// Below the ports that the system gives to outgoing connections, so that no client takes the port of a stopped node.
+/// The ports for nodes. They are below the system's ephemeral range, so that no client takes the port of a stopped node.
 const PORTS: Range<u16> = 23_000..24_000;
 
 /// A node that keeps its port and its data from one start to the next.

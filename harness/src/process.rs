@@ -114,7 +114,7 @@ impl NodeProcess {
     }
 
     fn signal(&mut self, signal: &str) {
-        // The id of a process that has ended may belong to another one.
+        // Signal only a running process, because the id of an ended process may have been reused.
         if let (None, Some(pid)) = (self.ended_within(Duration::ZERO), self.pid()) {
             let _ = Command::new("kill").args([signal, &pid.to_string()]).status();
         }

@@ -25,8 +25,8 @@ pub fn ottla_binary(given: Option<impl AsRef<Path>>) -> Result<PathBuf, String> 
     path.canonicalize().map_err(error_at(path))
 }
 
-/// Builds a program without optimization. `.ci/run` has built all of them and sets `PROGRAMS_BUILT`: a build of one package
-/// would choose other features, and wait for the builds in the background.
+/// Builds a program without optimization, unless `PROGRAMS_BUILT` is set. `.ci/run` sets it after it has built all programs,
+/// because a build of one package would choose other features and would wait for the builds in the background.
 pub fn debug_program(package: &str, name: &str) -> Result<PathBuf, String> {
     if std::env::var_os("PROGRAMS_BUILT").is_none() {
         cargo(&["build", "--quiet", "--locked", "-p", package, "--bin", name])?;

@@ -27,10 +27,10 @@ fn head() -> Option<String> {
         return None;
     }
     let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
-    // A packed branch has no file until its next commit; `logs/HEAD` changes then.
+    // A branch in `packed-refs` has no file of its own until its next commit, so also watch `logs/HEAD`, which changes then.
     for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
         let file = git(&["rev-parse", "--git-path", name])?;
-        // A missing file would count as changed at each build.
+        // Watch only existing files, because Cargo would treat a missing file as changed at each build.
         if Path::new(&file).try_exists().ok()? {
             println!("cargo::rerun-if-changed={file}");
         }

@@ -1,6 +1,9 @@
 //! `cargo xtask chaos` and `cargo xtask mixed`: run a cluster of real processes, and kill, pause and disconnect its nodes under the
 //! load of real clients. At the end, the history checker (`ottla-judge`) compares the remaining records with the answers that
 //! clients got, and the replicas are compared byte for byte. A seed determines the disturbances, but not their exact timing.
+//!
+//! A disturbance is one such fault, and each round has one. A control run destroys data on purpose, to show that the checks detect
+//! the loss.
 
 mod churn;
 mod measure;
@@ -65,7 +68,7 @@ fn all(task: &str, options: &ChaosOptions) -> Result<(), String> {
             None => TestNetwork::loopback(nodes)?,
         };
         println!("== {layout}");
-        // Process ids are small and repeat in a namespace, so the name has the time instead.
+        // The directory's name contains the time, because process ids repeat from one PID namespace to the next.
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
         let folder = files::scratch(&format!("{task}-{}-{now}", options.run.seed))?;
         let own_disks =

@@ -230,7 +230,7 @@ impl TestCluster {
         self.ask(|address| admin::describe(address, TopicRef::Name(topic)))
     }
 
-    /// Creates a topic with at most one replica a broker, and retries until the cluster has it.
+    /// Creates a topic, and retries until the cluster has it. The replication factor is capped at the number of brokers.
     pub(crate) fn create_topic(&mut self, mut topic: PlannedTopic) -> Result<(), String> {
         topic.replicas = topic.replicas.min(self.brokers().count() as i16);
         let create = |address: &str| match admin::create(address, &topic, CREATE_LIMIT) {

@@ -65,7 +65,8 @@ fn libraries() -> Result<Vec<String>, String> {
     CRATES.iter().chain(&LIBRARIES).map(flag).collect()
 }
 
-/// Most releases have the same programs, so `compiled` keeps the text of those that have passed.
+/// Compiles the example programs of a release. Most releases have the same programs, so `compiled` remembers the texts that have
+/// passed.
 fn compile_programs(
     release: &str,
     files: &Path,
@@ -131,7 +132,7 @@ fn install() -> Result<(), String> {
     println!("installing {CHECKER}");
     let mut install = Command::new("cargo");
     install.args(["install", "--quiet", "--locked", "--no-default-features", CHECKER]);
-    // It runs only for seconds, so save time on building it.
+    // The checker runs only for seconds, so build it without optimization to save time.
     install.envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"), ("CARGO_PROFILE_RELEASE_LTO", "off")]);
     let installed = install.status();
     match installed {

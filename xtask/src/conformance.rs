@@ -95,7 +95,7 @@ pub(crate) fn run(mut options: ConformanceOptions) -> Result<(), String> {
     let passed: usize = rows.iter().map(|row| row.passed).sum();
     let failed: usize = rows.iter().map(|row| row.failed.len()).sum();
     println!("{passed} passed, {failed} failed");
-    // The end of the output names the failures, because logs are read from there.
+    // Repeat the failures at the end of the output, because people read a log from its end.
     if failed == 0 { Ok(()) } else { Err(format!("conformance: {}", named.join("\n"))) }
 }
 

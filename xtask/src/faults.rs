@@ -1,6 +1,9 @@
 //! `cargo xtask faults`: makes each system call of the real binary on its data fail in turn while the process goes on, and checks
 //! its guarantees: acknowledged records are there once and in order, a node that cannot continue ends and names the file, and
 //! nothing waits forever. Every round has the same load.
+//!
+//! A round runs the node with one failing call, and a campaign is the series of all rounds. The load is the fixed client workload
+//! in `conformance/loads`.
 
 mod life;
 mod listener;
@@ -23,7 +26,7 @@ takes thousands.";
 /// Each of the first so many calls of one kind is made to fail once. After that, only calls whose number is a power of two are.
 const ALIKE_MAX: usize = 16;
 
-/// Distance between one failing call and the next within a pass over all calls.
+/// The faults are tried in several passes over all calls. Each pass takes only one in this many.
 const STEP: usize = 17;
 
 #[derive(clap::Parser)]
@@ -88,7 +91,7 @@ pub(crate) fn run(options: &FaultOptions) -> Result<(), String> {
     }
     let binary = harness::ottla_binary(options.binary.as_ref())?;
     let client = harness::debug_program("loads", "faults-load")?;
-    // Watched calls report canonical paths, as this one is.
+    // The directory's path must be canonical, because the paths of the watched system calls are.
     let folder = files::scratch("faults")?;
     let world = FaultWorld { binary, client, settings: options.settings.clone(), folder };
     let outcome = campaign(options, &world);
@@ -158,7 +161,8 @@ fn faults(options: &FaultOptions, calls: &[CallKind]) -> Vec<CallFault> {
     let mut found = Vec::new();
     for (index, seen) in calls.iter().enumerate() {
         let kind = only.as_ref().unwrap_or(seen);
-        // Count as the watching thread counts: `--only` may match several kinds of calls.
+        // Number the call as the watching thread does: among all calls that match `kind`, which with `--only` may be of several
+        // kinds.
         let at = calls[..=index].iter().filter(|call| kind.has(call)).count();
         let is_wanted = match options.at {
             Some(wanted) => at == wanted,
@@ -172,7 +176,8 @@ fn faults(options: &FaultOptions, calls: &[CallKind]) -> Vec<CallFault> {
         let error = options.error.clone().or_else(|| InjectedError::parse(error).ok());
         found.extend(error.map(|error| CallFault { kind: kind.clone(), at, error }));
     }
-    // In several passes with large steps, so that a campaign that is cut short has covered the node's whole run.
+    // Order the faults in several passes with large steps, so that a campaign that is cut short has still covered the node's whole
+    // run.
     let passes = (0..STEP).flat_map(|first| found.iter().skip(first).step_by(STEP));
     passes.skip(options.seed % every).step_by(every).cloned().collect()
 }

@@ -20,7 +20,7 @@ const COVERAGE: [&str; 7] = [
     "-Cllvm-args=-simplifycfg-branch-fold-threshold=0",
     "--cfg=fuzzing",
 ];
-/// Given explicitly, so that build scripts are not instrumented.
+/// The target triple. It is passed to cargo explicitly, so that build scripts are not instrumented.
 const MACHINE: &str = "x86_64-unknown-linux-gnu";
 
 #[derive(clap::Args)]

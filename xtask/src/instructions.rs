@@ -71,7 +71,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 }
 
 fn build() -> Result<PathBuf, String> {
-    // With the features of the binary, so that both use one build of the libraries.
+    // Name the package `ottla` too, so that cargo chooses its features and both programs share one build of the libraries.
     let packages = ["-p", "hot-paths", "-p", "ottla", "--bin", "hot-paths"];
     harness::cargo(&[&["build", "--release", "--locked"], &packages[..]].concat())?;
     Ok(harness::target().join("release/hot-paths"))

@@ -16,7 +16,7 @@ use crate::{files, source};
 const CLIENT_VERSION: &str = "4.4.0";
 /// Limit for a node to come back into all ISRs.
 const SETTLE_LIMIT: Duration = Duration::from_secs(180);
-/// Logs roll and are cleaned within seconds, and so is the metadata log.
+/// Settings that make logs roll and get cleaned within seconds, including the metadata log.
 const SETTINGS: [&str; 14] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
@@ -66,7 +66,7 @@ struct Migration {
     cluster: TestCluster,
     binary: PathBuf,
     libs: PathBuf,
-    /// The directories came from Kafka, so Ottla exports them when it stops.
+    /// Whether the data directories came from Kafka. Ottla then exports them to Kafka's format when it stops.
     is_adopted: bool,
     save: Option<PathBuf>,
 }

@@ -1,5 +1,7 @@
 //! `cargo xtask sim`: runs long campaigns of the simulator, shows progress, and prints a table. Each scenario runs in
 //! its own process, which is killed when its time is up or when a seed hangs.
+//!
+//! A scenario is a kind of simulated test, a seed determines one run of it, and a finding is a run that failed.
 
 use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -36,11 +38,11 @@ const SCENARIOS: [(&str, &[&str], u64); 22] = [
 ];
 /// More seeds than any campaign runs.
 const SEEDS: &str = "1000000000";
-/// Limit for one seed. Beyond it, the seed hangs within one step, where the simulator cannot detect it.
+/// The time limit for one seed. A seed that takes longer is stuck within one step, which the simulator cannot detect by itself.
 const SEED_LIMIT: Duration = Duration::from_secs(180);
 /// Time between two lines of progress if standard error is not a terminal.
 const PROGRESS: Duration = Duration::from_secs(30);
-/// Most findings to print per scenario.
+/// The maximum number of findings to print per scenario.
 const FINDINGS_MAX: usize = 30;
 
 #[derive(clap::Args)]

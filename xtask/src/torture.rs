@@ -1,6 +1,8 @@
 //! `cargo xtask torture`: kills the real binary at random moments under the load of real clients and starts it again on the same
 //! directory. At the end, the history checker (`ottla-judge`) compares its records with the answers that clients got. A seed
 //! determines the choices, but not their exact timing.
+//!
+//! A control run destroys data on purpose, to show that the checks detect the loss.
 
 pub(crate) mod damage;
 pub(crate) mod drivers;
@@ -75,7 +77,7 @@ impl TortureOptions {
         numbers.map(|number| (number, self.control && number == self.rounds.div_ceil(2)))
     }
 
-    /// Prints the report, and returns whether it is as expected. Otherwise the folder stays.
+    /// Prints the report, and returns whether the result is as expected. If it is not, the run's directory is kept.
     pub(crate) fn conclude(
         &self,
         outcome: Result<TortureReport, String>,
@@ -144,7 +146,7 @@ fn one_round(
     control: bool,
     report: &mut TortureReport,
 ) -> Result<Duration, String> {
-    // A control run must run long enough for more records than it destroys.
+    // In a control run, the broker must run long enough to write more records than will be destroyed.
     std::thread::sleep(if control { CONTROL_LIFE } else { round.alive });
     node.process.check()?;
     node.process.kill();

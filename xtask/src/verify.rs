@@ -39,7 +39,8 @@ pub(crate) fn fix() -> Result<(), String> {
     cargo(&["fmt", "--all"])
 }
 
-/// Checks that the default build of the binary has none of the bugs of `ottla-plant`.
+/// Checks that the default build of the binary has none of the deliberate bugs of `ottla-plant`, which exist only to test the
+/// tests.
 fn check_unplanted() -> Result<(), String> {
     let args =
         ["tree", "--locked", "-p", "ottla", "-e", "normal", "--prefix", "none", "-f", "{p}|{f}"];

@@ -1,4 +1,4 @@
-//! Encodes and decodes requests and answers, without a broker.
+//! Encodes and decodes requests and responses, without a broker.
 
 use std::hint::black_box;
 

@@ -20,7 +20,7 @@ const METADATA_VERSION: i16 = 12;
 const TOPIC: &str = "t";
 const SEED: u64 = 1;
 const PORT: u16 = 9092;
-/// Requests sent before the count is stable, because tables grow and buffers are allocated first.
+/// The number of requests that are sent before the counted ones, because the first requests grow tables and allocate buffers.
 const WARM_UP: u32 = 20;
 
 /// Each request appends one batch of 1 KiB durably.
@@ -28,13 +28,13 @@ pub(crate) fn produce_1k(count: u32) {
     again(1, count, &frame(&produce_request(1, 1_000), PRODUCE_VERSION), None);
 }
 
-/// The same on a node that serves metrics, and therefore times a sample of its requests.
+/// Like `produce_1k`, on a node that serves metrics and therefore times a sample of its requests.
 pub(crate) fn produce_1k_timed(count: u32) {
     let request = frame(&produce_request(1, 1_000), PRODUCE_VERSION);
     again_with(&[("ottla.http.listen", "127.0.0.1:9404")], 1, count, &request, None);
 }
 
-/// The same on a node that checks ACLs.
+/// Like `produce_1k`, on a node that checks ACLs.
 pub(crate) fn produce_1k_checked(count: u32) {
     let settings = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -88,7 +88,7 @@ pub(crate) fn produce_request(partitions: i32, value_bytes: usize) -> ProduceReq
     produce_records(partitions, 1, value_bytes)
 }
 
-/// The same with `count` records in each batch.
+/// Like `produce_request`, with `count` records in each batch.
 fn produce_records(partitions: i32, count: i64, value_bytes: usize) -> ProduceRequest {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     for index in 0..count {

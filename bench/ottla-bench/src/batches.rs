@@ -20,7 +20,7 @@ const PRODUCER_ID_AT: usize = 43;
 /// The shape of a batch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
-    /// Most bytes of a batch before compression, including its header. A batch has at least one record.
+    /// The maximum size of a batch before compression, including its header. A batch always has at least one record.
     pub(crate) batch_bytes: usize,
     /// Bytes in the value of a record. Records have no key.
     pub(crate) record_bytes: usize,

@@ -41,7 +41,7 @@ pub(crate) struct FetchPlan {
 /// Result of a run.
 pub(crate) struct FetchFigures {
     pub(crate) measured: Measured,
-    /// Bytes that the producer beside it wrote, if there was one.
+    /// The bytes that a concurrent producer wrote during the run, if there was one.
     pub(crate) produced_bytes: u64,
 }
 
@@ -144,7 +144,8 @@ impl TopicReader {
             let body = Bytes::from(buffer);
             let (records, bytes) = self.take(body.clone())?;
             counters.count(1, records, bytes);
-            // The buffer is not shared here, so this reuses its memory. New pages would cost more than everything else.
+            // The buffer has no other owner here, so this reuses its memory. Allocating new pages would be the client's largest
+            // cost.
             self.buffer = Vec::from(body);
             if bytes == 0 && self.from == From::Beginning {
                 self.offsets.clone_from(&self.starts);

@@ -48,11 +48,11 @@ pub(crate) struct LatencyFigures {
     pub(crate) lateness: Histogram<u64>,
 }
 
-/// Most requests in flight. A broker that is further behind cannot keep up with the rate.
+/// The maximum number of requests in flight. A broker that is further behind cannot keep up with the rate.
 const BEHIND_MAX: usize = 1_000_000;
 /// The last part of a wait is a busy loop, because sleeping takes tens of microseconds too long.
 const SPIN: Duration = Duration::from_micros(60);
-/// Time limit for the last answers.
+/// The time limit for the last responses after sending has ended.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 const LATENCY_MAX_NS: u64 = 120_000_000_000;
 
@@ -198,7 +198,7 @@ fn read_answers(run: &LatencyRun, mut stream: std::net::TcpStream) -> BenchResul
         let now_ns = run.now_ns();
         let due_times = run.lock_due()?.pop_front();
         match (read, due_times) {
-            // The sender has ended, all answers have arrived, and the broker has closed the connection.
+            // The sender has ended, all responses have arrived, and the broker has closed the connection.
             (Err(_), None) if run.counters.stopped() => return Ok(acknowledged),
             (Err(fault), _) => return Err(fault),
             (Ok(()), None) => {

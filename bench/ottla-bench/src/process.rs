@@ -12,7 +12,7 @@ use crate::fault::{BenchError, BenchResult};
 pub(crate) struct Used {
     pub(crate) user_s: f64,
     pub(crate) system_s: f64,
-    /// Counts only living threads.
+    /// The number of voluntary context switches. It covers only the threads that are still alive.
     pub(crate) voluntary_switches: u64,
     pub(crate) involuntary_switches: u64,
 }

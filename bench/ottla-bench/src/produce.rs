@@ -29,7 +29,7 @@ pub(crate) struct Produced {
     pub(crate) verified: Verified,
 }
 
-/// Loads the broker, measures it, stops the load and reads a sample of batches back.
+/// Produces to the broker and measures it, then stops producing and reads a sample of batches back.
 pub(crate) fn produce(
     address: &str,
     pid: Option<u32>,
@@ -53,7 +53,7 @@ pub(crate) fn produce(
     Ok(Produced { measured: measured?, verified })
 }
 
-/// Starts the threads of a load. Each ends soon after `counters.stop` is set, once all its answers have arrived.
+/// Starts the threads of a load. Each ends soon after `counters.stop` is set, once all its responses have arrived.
 pub(crate) fn start(
     address: &str,
     load: &LoadFlags,
@@ -82,7 +82,7 @@ struct ProduceSender {
     wire: BenchConnection,
     ring: Vec<Prepared>,
     in_flight_max: usize,
-    /// Positions in the ring, in the order of sending.
+    /// The requests in flight, as indexes into the ring of prepared requests, in the order of sending.
     in_flight: VecDeque<usize>,
     sent: usize,
     producer: Option<(i64, i16)>,
@@ -162,7 +162,7 @@ impl ProduceSender {
         Ok(())
     }
 
-    /// Handles all complete answers at the beginning of `bytes`, and returns their length in bytes.
+    /// Handles all complete responses at the beginning of `bytes`, and returns their length in bytes.
     fn take_answers(&mut self, bytes: &[u8]) -> BenchResult<usize> {
         let mut taken = 0;
         while let Some(length) = bytes[taken..].first_chunk::<4>() {
@@ -209,8 +209,8 @@ impl ProduceSender {
     }
 }
 
-/// Prepares the requests of one connection. There are enough that none is reused before its answer has arrived, and
-/// that they reach every partition.
+/// Prepares the requests of one connection. There are enough that none is reused before its response has arrived, and that they
+/// reach every partition.
 fn prepare(load: &LoadFlags, connection: usize) -> BenchResult<Vec<Prepared>> {
     let (partitions, each) = (load.topic_partitions(), load.partitions_per_request);
     let shape = load.shape();

@@ -1,4 +1,4 @@
-//! Requests before and after a load: topics, offsets, producer ids, single fetches.
+//! The requests that a benchmark sends before and after its measurement: topics, offsets, producer ids, single fetches.
 
 use std::time::{Duration, Instant};
 

@@ -7,7 +7,7 @@ use crate::fault::{BenchError, BenchResult};
 use crate::topic;
 use crate::wire::BenchConnection;
 
-/// Most batches per connection that are kept as a sample.
+/// The maximum number of batches per connection that are kept as a sample.
 const SAMPLES_MAX: usize = 32;
 
 /// An acknowledged batch: its position, and the CRC that was sent.
@@ -37,7 +37,7 @@ impl AcknowledgedSample {
     pub(crate) fn sample(&mut self, sample: Sample) {
         self.samples.push(sample);
         if self.samples.len() >= SAMPLES_MAX {
-            // Drops every second batch. After this, only half as many are added.
+            // Drop every second sample, and sample half as often from now on, so that the samples cover the whole run.
             let mut keep = false;
             self.samples.retain(|_| {
                 keep = !keep;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::fault::BenchResult;
 use crate::process::{MachineCpu, ProcessMemory, Used};
 
-/// Counters of the load threads, and the signal that stops them.
+/// The counters of the threads that produce or fetch, and the flag that stops those threads.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) requests: AtomicU64,

@@ -10,9 +10,9 @@ use ottla_protocol::{Encoder, Message, Request};
 use crate::fault::{BenchError, BenchResult};
 
 pub(crate) const CLIENT_ID: &str = "ottla-bench";
-/// Time limit for an answer. After it, the broker counts as gone.
+/// Time limit for a response. After it, the broker counts as gone.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
-/// Largest accepted answer.
+/// Largest accepted response.
 const FRAME_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) struct BenchConnection {
@@ -29,7 +29,7 @@ impl BenchConnection {
         Ok(BenchConnection { stream, correlation: 0 })
     }
 
-    /// Sends one request and waits for its answer.
+    /// Sends one request and waits for its response.
     pub(crate) fn call<R: Request>(
         &mut self,
         version: i16,
@@ -70,7 +70,7 @@ pub(crate) fn frame<R: Request>(
 /// Position of the correlation id in a frame from [`frame`].
 pub(crate) const CORRELATION_AT: usize = 8;
 
-/// Decodes the body of an answer. `answer` is a frame without its length.
+/// Decodes the body of a response. `answer` is a frame without its length.
 pub(crate) fn decode<R: Request>(answer: Bytes, version: i16) -> BenchResult<R::Response> {
     let mut d = ottla_protocol::Decoder::new(answer);
     d.i32("correlation id")?;

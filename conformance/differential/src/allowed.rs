@@ -1,4 +1,5 @@
-//! Allowed differences and their reasons, from `allowed.toml`. The use of every rule is counted, to report unused ones.
+//! The allowed differences between Kafka's and Ottla's responses, with their reasons, from `allowed.toml`. Each rule counts how
+//! often it matches, so that unused rules can be reported.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,7 +9,7 @@ use serde::Deserialize;
 
 use crate::script::NULL;
 
-/// Replaces masked values.
+/// The text that replaces a masked value, which is a value that is only checked for presence.
 const MASK: &str = "*";
 const NO_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 
@@ -61,7 +62,7 @@ struct Keyed {
 struct Allow {
     /// Name of the script; `*` matches any text.
     script: String,
-    /// Empty for the whole answer.
+    /// The path of the field that may differ. It is empty for the whole response.
     #[serde(default)]
     path: String,
     kafka: Option<Value>,
@@ -69,7 +70,7 @@ struct Allow {
     /// Several differences with one reason: each a path below `path`, Kafka's value and Ottla's.
     #[serde(default)]
     fields: Vec<(String, Value, Value)>,
-    /// The reason why the rule cannot name one of the two values.
+    /// If the rule does not name both values exactly, this says why one of them varies.
     #[serde(default)]
     varies: String,
     reason: String,
@@ -115,7 +116,7 @@ impl Allow {
     }
 }
 
-/// A field in which the two answers differ.
+/// A field in which the two responses differ.
 #[derive(Debug, Clone, serde::Serialize)]
 pub(crate) struct Difference {
     pub(crate) step: usize,
@@ -203,7 +204,7 @@ impl AllowedDifferences {
         Some(&rule.reason)
     }
 
-    /// The rules that were not used, of those for one broker or for a cluster.
+    /// Returns the rules that never matched. `cluster` selects the rules for clusters or those for a single broker.
     pub(crate) fn stale(&self, cluster: bool) -> Vec<String> {
         let unused = |used: &AtomicUsize| used.load(Ordering::Relaxed) == 0;
         let applies = |of_cluster: bool| of_cluster == cluster;
@@ -262,7 +263,7 @@ fn is(rule: &Value, value: &Value) -> bool {
 fn is_present(value: &Value) -> bool {
     match value {
         Value::Null => false,
-        // Variables are compared, because they show that a value is the same as before.
+        // A captured variable (`$name`) is not masked. It is compared, because it shows that a value equals an earlier one.
         Value::String(text) => !text.is_empty() && text != NO_ID && !text.starts_with('$'),
         Value::Number(number) => number.as_f64().is_some_and(|number| number >= 0.0),
         Value::Array(values) => !values.is_empty(),

@@ -11,7 +11,7 @@ use serde::Deserialize;
 /// A record's key and value.
 type Pair = (Option<Vec<u8>>, Option<Vec<u8>>);
 
-/// Most bytes that a fetched batch may decompress to.
+/// The maximum size to which a fetched batch may decompress.
 const UNPACKED_MAX: usize = 64 << 20;
 /// First timestamp if the description has none.
 const FIRST_TIMESTAMP: i64 = 1_700_000_000_000;
@@ -30,14 +30,14 @@ struct Description {
     values: Option<Vec<Option<String>>>,
     /// The keys of all records. Missing ones are null.
     keys: Vec<Option<String>>,
-    /// Additional bytes in each value.
+    /// The minimum size of each value in bytes. Shorter values are padded with dots, and null values stay null.
     value_size: usize,
     headers: Vec<(String, Option<String>)>,
     /// Timestamp of the first record. Each later record is one millisecond later.
     timestamp: Option<i64>,
     codec: Option<String>,
     level: Option<i32>,
-    /// 0 and 1 create messages as producers before 2017 send them.
+    /// The batch format version. With 0 or 1, the result is a message set as producers before Kafka 0.11 send it.
     magic: i8,
     transactional: bool,
     control: bool,
@@ -53,7 +53,7 @@ struct Description {
     body: Option<String>,
     /// Values that overwrite header fields. Unless the CRC is among them, it is calculated again.
     set: BatchFields,
-    /// Position of a byte that is damaged after everything else.
+    /// The position of a byte to corrupt after the batch is complete, including its CRC.
     flip: Option<usize>,
     /// Number of bytes removed from the end.
     cut: usize,

@@ -1,4 +1,4 @@
-//! Converts requests from Kafka's JSON to bytes, and answers back to JSON, for every API.
+//! Converts requests from Kafka's JSON to bytes, and responses back to JSON, for every API.
 
 use bytes::Bytes;
 use ottla_protocol::json::{DEFAULTS, Json, Value};
@@ -36,7 +36,7 @@ pub(crate) fn request(key: ApiKey, version: i16, body: &Value) -> Result<Bytes, 
     Err(format!("{} has no request", key.name()))
 }
 
-/// Decodes an answer to JSON.
+/// Decodes a response to JSON.
 pub(crate) fn response(key: ApiKey, version: i16, body: Bytes) -> Result<Value, String> {
     macro_rules! each {
         ($request:ident) => {
@@ -64,7 +64,7 @@ pub(crate) fn header(key: i16, version: i16, correlation_id: i32, client_id: &st
     encoder.into_bytes().to_vec()
 }
 
-/// Removes the header of an answer and returns the body.
+/// Removes the header of a response and returns the body.
 pub(crate) fn strip_header(key: ApiKey, version: i16, frame: Bytes) -> Result<Bytes, String> {
     let mut decoder = Decoder::new(frame.clone());
     ResponseHeader::decode(&mut decoder, key.response_header_version(version))

@@ -1,4 +1,4 @@
-//! Compares two lists of outcomes, field by field.
+//! Compares the outcomes of a script's steps on Kafka and on Ottla, field by field.
 
 use ottla_protocol::json::Value;
 

@@ -1,4 +1,4 @@
-//! A connection for single frames. Answers are read in order, or reported missing after a time limit.
+//! A connection for single frames. Responses are read in order, or reported missing after a time limit.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-/// Time limit for one answer.
+/// Time limit for one response.
 const ANSWER_SECONDS_MAX: u64 = 15;
-/// Largest answer in bytes.
+/// Largest response in bytes.
 const FRAME_MAX: usize = 256 << 20;
 
 pub(crate) struct ScriptConnection {
@@ -16,13 +16,13 @@ pub(crate) struct ScriptConnection {
     pub(crate) correlation_id: i32,
 }
 
-/// Result of waiting for an answer.
+/// Result of waiting for a response.
 #[derive(Debug)]
 pub(crate) enum Received {
     Frame(Bytes),
     /// The broker closed the connection.
     Closed,
-    /// No answer arrived within the time limit.
+    /// No response arrived within the time limit.
     Silence,
 }
 

@@ -1,4 +1,5 @@
-//! Plays many scripts in parallel against one broker, which it first prepares.
+//! Plays many scripts in parallel against one broker, after waiting for its coordinators to load. A script is a sequence of
+//! requests, and playing it means sending them and collecting the responses.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -52,8 +53,9 @@ pub(crate) fn play_all(scripts: &[&RequestScript], venue: &Venue, who: &str) -> 
     played.into_inner().unwrap_or_else(|broken| broken.into_inner())
 }
 
-/// Four letters that change from run to run, so that runs against the same broker do not share names. The two sides differ too:
-/// playing Kafka against itself shows whether a script is deterministic.
+/// Returns four letters that prefix the names of this run, so that runs against the same broker do not share topics or groups. The
+/// Kafka side and the Ottla side get different letters, so that both can be pointed at one Kafka broker to check that a script is
+/// deterministic.
 fn run_name(who: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
     let side = u128::from(who == "kafka") * 26u128.pow(4) / 2;

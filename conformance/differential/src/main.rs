@@ -1,5 +1,5 @@
-//! `cargo xtask differential`: sends the same requests to Apache Kafka and to Ottla, and compares the answers field by
-//! field. `allowed.toml` lists the allowed differences with their reasons.
+//! `cargo xtask differential`: sends the same requests to Apache Kafka and to Ottla, and compares the responses field by field.
+//! `allowed.toml` lists the allowed differences with their reasons.
 
 mod codec;
 mod batch;
@@ -28,13 +28,13 @@ use report::{DifferentialReport, ScriptResult};
 use script::RequestScript;
 use venue::Venue;
 
-/// Settings that Kafka had for the recording.
+/// The settings that Kafka had when its responses were recorded.
 const SETTINGS: [&str; 3] = [
     "group.initial.rebalance.delay.ms=0",
     "offsets.topic.num.partitions=5",
     "log.cleaner.backoff.ms=1000",
 ];
-/// Further settings for the family `acls`, which has a node of its own.
+/// Further settings for the scripts of the family `acls`, which run against a node of their own.
 const AUTHORIZER: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
@@ -153,7 +153,7 @@ fn further_settings(script: &RequestScript) -> &'static [&'static str] {
     }
 }
 
-/// Records Kafka's answers. Removes those of scripts that do not exist.
+/// Records Kafka's responses. Removes those of scripts that do not exist.
 fn remember(
     recorded: &mut Recorded,
     rows: &[ScriptResult],

@@ -20,9 +20,9 @@ pub(crate) struct DifferentialOptions {
     pub(crate) kafka: Option<String>,
     pub(crate) ottla: Option<String>,
     pub(crate) binary: Option<String>,
-    /// Address that accepts orders to stop and start nodes of Ottla's cluster.
+    /// The address that accepts commands to stop and start the nodes of Ottla's cluster.
     pub(crate) control: Option<String>,
-    /// The same for Kafka's cluster.
+    /// The address that accepts commands to stop and start the nodes of Kafka's cluster.
     pub(crate) kafka_control: Option<String>,
     pub(crate) record: bool,
     pub(crate) list: bool,

@@ -1,4 +1,5 @@
-//! Plays one script against one broker and returns the outcome of each step. Does not compare anything.
+//! Plays one script against one broker: sends the request of each step, and returns the outcome of each step, which is usually its
+//! response as JSON. It compares nothing. The "venue" is the broker or cluster that gets the requests.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use crate::connection::{Received, ScriptConnection};
 use crate::script::{RequestScript, ScriptStep, ScriptTopic};
 use crate::venue::Venue;
 
-/// Marks the prefix of this run's names, in scripts and recorded answers.
+/// In scripts and recorded responses, this character stands for the prefix that makes the names of a run unique.
 const NAME_MARK: char = '~';
 const MAIN: &str = "main";
 /// Time limit for the condition of a step (`until`). The log cleaners need most of it.
@@ -29,9 +30,9 @@ struct ScriptStage<'a> {
     token: String,
     connections: BTreeMap<String, ScriptConnection>,
     variables: BTreeMap<String, Value>,
-    /// Requests whose answers are read later: connection, correlation id, API, version.
+    /// Requests whose responses are read later: connection, correlation id, API, version.
     pending: BTreeMap<String, (String, i32, ApiKey, i16)>,
-    /// Answers that arrived while another one was awaited.
+    /// Responses that arrived while another one was awaited.
     early: BTreeMap<(String, i32), Bytes>,
 }
 
@@ -189,7 +190,7 @@ impl ScriptStage<'_> {
         })
     }
 
-    /// Waits for the answer with this correlation id. Keeps others for later.
+    /// Waits for the response with this correlation id. Keeps others for later.
     fn answer(&mut self, on: &str, id: i32, key: ApiKey, version: i16) -> Result<Value, String> {
         let frame = loop {
             if let Some(frame) = self.early.remove(&(on.to_owned(), id)) {
@@ -205,7 +206,7 @@ impl ScriptStage<'_> {
                 other => return Ok(self.lost(on, &other)),
             }
         };
-        // A broker answers a version that it does not support in version 0.
+        // If a broker does not support the request's version, it responds in version 0.
         let known = if codec::served(key).contains(&version) { version } else { 0 };
         let body = codec::strip_header(key, known, frame)?;
         let answer = codec::response(key, known, body.clone());
@@ -227,7 +228,7 @@ impl ScriptStage<'_> {
         }
     }
 
-    /// Captures variables from the answer, and replaces the names of this run.
+    /// Captures variables from the response, and replaces the names of this run.
     fn finish(
         &mut self,
         step: &ScriptStep,
@@ -305,7 +306,8 @@ impl ScriptStage<'_> {
             Value::Object(fields) => {
                 let shown = |(name, value): (String, Value)| {
                     let value = described(&name, &value).unwrap_or(value);
-                    // Producer ids are numbers of the cluster. Only captured ones are replaced.
+                    // Producer ids differ between clusters. An id that the script has captured is replaced by the name of its
+                    // variable.
                     let known = self.variables.iter().find(|(_, known)| **known == value);
                     match known.filter(|_| name == "producerId" && value.is_number()) {
                         Some((known, _)) => (name, format!("${known}").into()),
@@ -439,7 +441,7 @@ fn described(name: &str, value: &Value) -> Option<Value> {
     bytes.map(|bytes| batch::describe(&bytes))
 }
 
-/// An answer with descriptions in place of batches.
+/// A response with descriptions in place of batches.
 fn with_records(answer: Value) -> Value {
     match answer {
         Value::Array(values) => values.into_iter().map(with_records).collect(),

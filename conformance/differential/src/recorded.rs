@@ -1,4 +1,5 @@
-//! Kafka's recorded answers. There is one file per family of scripts. Scripts with the same answers share a line.
+//! Kafka's recorded responses. There is one file per family of scripts, and a family is all scripts from one TOML file. Scripts
+//! with the same responses share a line.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -13,7 +13,7 @@ use crate::options::DifferentialOptions;
 #[derive(Serialize)]
 pub(crate) struct ScriptResult {
     pub(crate) script: String,
-    /// The reason why the script could not be played, or that Kafka's answers are not recorded.
+    /// The reason why the script could not be played, or that Kafka's responses are not recorded.
     failure: Option<String>,
     differences: Vec<Difference>,
     /// Allowed differences with their reasons.

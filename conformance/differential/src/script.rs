@@ -1,4 +1,7 @@
-//! Reads the scripts from their files, and creates one script for each state, version and case.
+//! Reads the test scripts from their TOML files. A script is a sequence of steps, most of which send one request.
+//!
+//! Each entry of a file becomes one script for each combination of state, API version and case. A state is a list of steps that
+//! prepare the broker, and a case is a value that replaces `$case`. All scripts of one file form a family.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,7 +16,7 @@ use crate::form::{self, ScriptForms};
 
 /// How files write null, which TOML does not have.
 pub(crate) const NULL: &str = "<null>";
-/// Key in an object that inserts all fields of the case. They replace fields with the same name.
+/// An object with this key gets all fields of the case merged into it. They replace fields with the same name.
 const MERGED: &str = "..case";
 
 /// One script in one version and one case.
@@ -65,7 +68,7 @@ pub(crate) struct ScriptStep {
     pub(crate) key: Option<i16>,
     /// Sends these hexadecimal bytes.
     pub(crate) raw: Option<String>,
-    /// Reads the answer to an earlier step with this `later`.
+    /// Reads the response to the earlier step whose `later` field has this name.
     #[serde(rename = "await")]
     pub(crate) awaits: Option<String>,
     /// The request in Kafka's JSON. Records can be described, and missing fields get their default values.
@@ -83,23 +86,23 @@ pub(crate) struct ScriptStep {
     /// Changes the cluster: `stop 2`, `kill 2`, `start 2` or `settle`.
     pub(crate) order: Option<String>,
     pub(crate) client: Option<String>,
-    /// Lets a later step with this name in `await` read the answer.
+    /// Does not wait for the response. A later step reads it by giving this name in its `await` field.
     pub(crate) later: Option<String>,
-    /// No answer is expected (acks=0).
+    /// No response is expected (acks=0).
     pub(crate) mute: bool,
     /// For `raw`: writes the length before the bytes.
     pub(crate) framed: bool,
     /// For `raw`: closes the sending side after the bytes.
     pub(crate) half_close: bool,
-    /// Variables to capture from the answer, by JSON pointer.
+    /// Variables to capture from the response, by JSON pointer.
     pub(crate) capture: BTreeMap<String, String>,
-    /// Repeats the request until the answer has these values, by JSON pointer.
+    /// Repeats the request until the response has these values, by JSON pointer.
     pub(crate) until: BTreeMap<String, Value>,
     /// JSON pointer to a list. Elements that do not belong to the script are removed from it.
     pub(crate) mine: Option<String>,
-    /// JSON pointer to the only part of the answer that is compared.
+    /// JSON pointer to the only part of the response that is compared.
     pub(crate) only: Option<String>,
-    /// Does not compare the answer.
+    /// Does not compare the response.
     pub(crate) quiet: bool,
     /// Runs the step only in these versions of the tested API.
     pub(crate) versions: Option<String>,
@@ -117,11 +120,11 @@ struct ScriptFile {
     script: Vec<ScriptEntry>,
 }
 
-/// Steps that bring a broker into a state. Their answers are not compared.
+/// Steps that bring a broker into a state. Their responses are not compared.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ScriptState {
-    /// The state in which the steps begin.
+    /// The name of the state whose steps run before these.
     after: Option<String>,
     steps: Value,
 }

@@ -11,7 +11,7 @@ use ottla_protocol::records::{
 use super::codecs::OUTPUT_MAX;
 use crate::FuzzTarget;
 
-/// Decompressed records and the codec's tables.
+/// The memory allowance for the decompressed records and the codec's tables.
 const UNPACKED: usize = 6 * OUTPUT_MAX + (2 << 20);
 
 /// Parses header, compressed records, record headers and control records.

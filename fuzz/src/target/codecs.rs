@@ -6,7 +6,7 @@ use crate::FuzzTarget;
 
 /// Limit for decompressed bytes: enough for every code path, and small enough for many runs per second.
 pub(crate) const OUTPUT_MAX: usize = 1 << 18;
-/// The growing output, and the codec's window and tables.
+/// The memory allowance for the growing output, and for the codec's window and tables.
 const CODEC: usize = 3 * OUTPUT_MAX + (2 << 20);
 
 pub const GZIP: FuzzTarget =

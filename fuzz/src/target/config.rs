@@ -4,7 +4,7 @@ use ottla_config::{BrokerConfig, Layers, parse};
 
 use crate::FuzzTarget;
 
-/// A typed configuration with all keys, and the texts of errors.
+/// The memory allowance for a typed configuration with all keys, and for the error texts.
 const KEYS: usize = 1 << 20;
 
 /// The first byte chooses between properties and TOML; the rest is the text.

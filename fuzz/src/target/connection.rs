@@ -1,11 +1,11 @@
-//! One connection. The first byte chooses how the other bytes are split into reads.
+//! Fuzzes the reading of requests from one client connection. The first byte chooses how the other bytes are split into reads.
 
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, Encoder, Message, encode_to_bytes};
 
 use crate::FuzzTarget;
 
-/// One pooled buffer of 64 KiB, a second one while requests still use the first, and decoded structures.
+/// The memory allowance: one pooled buffer of 64 KiB, a second one while requests still use the first, and decoded structures.
 const BUFFERS: usize = 1 << 20;
 
 pub const CONNECTION: FuzzTarget =
@@ -18,7 +18,7 @@ fn connection(data: &[u8]) {
         _ => usize::from(*step) * 64,
     };
     let whole = ottla_broker::fuzzing::connection(bytes, step, data.len().is_multiple_of(2));
-    // The same requests result, however the bytes are split, before and after a login.
+    // The connection must yield the same requests however the bytes are split into reads, both before and after authentication.
     assert_eq!(ottla_broker::fuzzing::connection(bytes, usize::MAX, false), whole);
 }
 

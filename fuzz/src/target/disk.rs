@@ -11,11 +11,11 @@ use ottla_log::{LogConfig, fuzzing};
 use super::batches;
 use crate::FuzzTarget;
 
-/// Decoded structures and small buffers.
+/// The memory allowance for decoded structures and small buffers.
 const SMALL: usize = 64 << 10;
-/// A simulated disk with pages of 4 KiB, and a directory that is read twice.
+/// The memory allowance for a simulated disk with pages of 4 KiB, and for a data directory that is read twice.
 const DISK: usize = 1 << 20;
-/// The 256 KiB window for reading segments, held twice while it grows.
+/// The memory allowance for the 256 KiB buffer through which segments are read. It exists twice while it grows.
 const WINDOW: usize = 1 << 20;
 
 pub const CHECKPOINT: FuzzTarget = FuzzTarget {

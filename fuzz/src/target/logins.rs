@@ -15,7 +15,7 @@ pub const PLAIN: FuzzTarget = FuzzTarget {
     seeds: || vec![plain::message("ann", "a")],
 };
 
-/// The client's two messages, with a line break between them.
+/// Fuzzes SCRAM. The input is the client's two messages, with a line break between them.
 pub const SCRAM: FuzzTarget = FuzzTarget {
     name: "scram",
     constant: 64 << 10,
@@ -35,7 +35,8 @@ pub const BEARER: FuzzTarget = FuzzTarget {
     seeds: || vec![oauth::message(&oauth::unsecured_token(&[], 0, 1), &[("a".into(), "b".into())])],
 };
 
-/// Header, claims and signature before their encoding, with line breaks between them.
+/// Fuzzes the check of a JSON Web Token. The input is its header, claims and signature before encoding, with line breaks between
+/// them.
 pub const WEB_TOKEN: FuzzTarget = FuzzTarget {
     name: "web_token",
     constant: 256 << 10,
@@ -50,7 +51,7 @@ pub const WEB_TOKEN: FuzzTarget = FuzzTarget {
     },
 };
 
-/// The claims, which a node reads only after the signature, or if it accepts unsecured tokens.
+/// Fuzzes the claims of a token. A node reads them only after it has verified the signature, or if it accepts unsecured tokens.
 pub const TOKEN_CLAIMS: FuzzTarget = FuzzTarget {
     name: "token_claims",
     constant: 4 << 20,

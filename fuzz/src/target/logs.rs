@@ -10,7 +10,7 @@ use ottla_protocol::records::coordinator_record;
 
 use crate::FuzzTarget;
 
-/// Decoded structures are larger than their encoding.
+/// The memory allowance for decoded structures, which are larger than their encoding.
 const STRUCTURES: usize = 1 << 20;
 
 /// Decodes a frame of the metadata log and replays it.

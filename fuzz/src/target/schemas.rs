@@ -6,7 +6,8 @@ use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, framing};
 
 use crate::FuzzTarget;
 
-/// The limits of compiled patterns, of a payload's JSON and of backtracking, each with the growth of its buffer.
+/// The memory allowance. It covers the limits on compiled patterns, on a payload's JSON and on backtracking, and the growth of
+/// their buffers.
 const LIMITS: usize = 96 << 20;
 
 /// The first byte chooses the format; the rest is the text.

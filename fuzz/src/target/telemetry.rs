@@ -2,13 +2,13 @@
 
 use crate::FuzzTarget;
 
-/// Memory limit. A report keeps 256 KiB; its lists and the copy of its names each need as much again.
+/// The memory allowance. A report keeps up to 256 KiB, and its lists and the copy of its names each need as much again.
 const REPORT: usize = 1 << 20;
 
 pub const TELEMETRY: FuzzTarget =
     FuzzTarget { name: "telemetry", constant: REPORT, run: telemetry, seeds: pushes };
 
-/// Prometheus refuses a whole page for one wrong name, or for one label that occurs twice.
+/// Checks the names and labels that result from a push. Prometheus rejects a whole scrape for one invalid name or duplicate label.
 fn telemetry(data: &[u8]) {
     let is_plain = |name: &str| name.bytes().all(|one| one.is_ascii_alphanumeric() || one == b'_');
     for (name, labels) in ottla_broker::fuzzing::telemetry(data).unwrap_or_default() {
@@ -39,7 +39,7 @@ fn pushes() -> Vec<Vec<u8>> {
     [(5, as_double), (7, as_int)].map(push).to_vec()
 }
 
-/// A field with a length of less than 128 bytes.
+/// Encodes a length-delimited Protobuf field of less than 128 bytes.
 fn nested(number: u8, bytes: &[u8]) -> Vec<u8> {
     [&[number << 3 | 2, bytes.len() as u8][..], bytes].concat()
 }

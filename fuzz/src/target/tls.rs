@@ -10,7 +10,7 @@ use tokio::io::{join, sink};
 
 use crate::FuzzTarget;
 
-/// A message of the handshake may have 64 KiB.
+/// Fuzzes the TLS handshake. The memory allowance has room for a handshake message, which may have 64 KiB.
 pub const HANDSHAKE: FuzzTarget =
     FuzzTarget { name: "handshake", constant: 256 << 10, run: handshake, seeds: hellos };
 

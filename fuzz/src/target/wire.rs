@@ -6,8 +6,8 @@ use ottla_protocol::{ApiKey, Message, Request, decode_exact, encode_to_bytes};
 
 use crate::FuzzTarget;
 
-/// A decoded structure takes up to forty times its encoding, a growing array briefly exists twice, and two structures
-/// are compared.
+/// The memory allowance. A decoded structure takes up to forty times its encoding, a growing array briefly exists twice, and two
+/// structures are compared.
 const STRUCTURES: usize = 2 << 20;
 
 /// Requests of every API and version.

@@ -69,7 +69,7 @@ pub use connection::ClusterFlags;
 use failure::Failure;
 pub use login::security as client_security;
 
-/// How the program ends, or why the command failed.
+/// The result of a command: the exit code of the program, or the reason why the command failed.
 type CommandResult<T = Exit> = Result<T, Failure>;
 
 /// Format of the results.
@@ -85,7 +85,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// A list as this table, as an array of these objects, or as one object a line.
+    /// Formats a list for this output format: `table` for text, or `objects` as one JSON array or as one JSON object per line.
     fn list(self, table: &table::TextTable, objects: Vec<serde_json::Value>) -> String {
         match self {
             Format::Text => table::text(table),

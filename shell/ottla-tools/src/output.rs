@@ -32,12 +32,12 @@ pub fn print(text: &str) {
     }
 }
 
-/// Whether a text of [`print`] was lost, for example on a full disk. The exit code then says so.
+/// Whether any output of [`print`] was lost, for example on a full disk. The process then exits with a failure.
 pub(crate) fn has_failed() -> bool {
     HAS_FAILED.load(Relaxed)
 }
 
-/// Writes a line to standard error, apart from the results that scripts read.
+/// Writes a line to standard error, so that it stays separate from the results that scripts read.
 pub fn eprint_line(text: &str) {
     let mut out = std::io::stderr().lock();
     let _gone = writeln!(out, "{}", escape_control_multiline(text));

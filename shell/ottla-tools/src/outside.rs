@@ -17,10 +17,11 @@ use crate::output;
 /// Largest file with settings, users or a secret.
 pub const SETTINGS_BYTES_MAX: u64 = 4 << 20;
 
-/// For the settings with which a process starts.
+/// Access to variables and files for the settings that a process reads at its start. A file may be a pipe.
 pub static AT_START: Outside = Outside { variable, file: read_settings, real_path, matches };
 
-/// For dynamic settings. A running node must not wait for the writer of a pipe.
+/// Access to variables and files for dynamic settings. It reads only regular files, because a running node must not block on a
+/// pipe.
 pub static WHILE_RUNNING: Outside = Outside { variable, file: regular_file, real_path, matches };
 
 /// Reads a file or a pipe with settings, users or a secret.
@@ -50,7 +51,7 @@ pub fn resolve_client(settings: &mut BTreeMap<String, String>) -> Result<(), Str
 
 /// Warns about a key in a client's settings if it looks misspelt, and with `is_strict` about any unknown key.
 pub(crate) fn check_client_key(source: &str, key: &str, is_strict: bool) {
-    // A command may read its file for the brokers and again for the registry.
+    // Remember the warnings, so that each is printed once. A command may read its file for the brokers and again for the registry.
     static NAMED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let advice = match client_keys::stray(key) {
         Some(StrayClientKey::Near(near)) => format!("; did you mean {near}?"),

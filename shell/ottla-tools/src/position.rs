@@ -77,9 +77,9 @@ pub async fn find(
     admin.find_offsets(&position.goals(partitions, now_ms), isolation).await
 }
 
-/// `1700000000000`, `1700000000s`, `2026-11-22`, `2026-11-22T18:00:00Z`, `-90s`, `-15m`, `-1h`, `-2d`.
+/// Parses a time such as `1700000000000`, `1700000000s`, `2026-11-22`, `2026-11-22T18:00:00Z`, `-90s`, `-15m`, `-1h` or `-2d`.
 fn time_position(text: &str) -> Result<Position, String> {
-    /// From 1973 to 5138. A plain number outside these most likely has another unit.
+    /// The plausible timestamps in milliseconds, from the year 1973 to 5138. A number outside this range probably has another unit.
     const USUAL_MS: std::ops::Range<i64> = 100_000_000_000..100_000_000_000_000;
     let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
     if let Some(ago) = text.strip_prefix('-') {
@@ -103,7 +103,7 @@ fn time_position(text: &str) -> Result<Position, String> {
     })
 }
 
-/// Milliseconds since 1970 of a time in or after that year. Filters read times in the same way.
+/// Parses a date or time from 1970 on into milliseconds since the epoch. Record filters parse times in the same way.
 pub(crate) fn timestamp_ms(text: &str) -> Option<i64> {
     calendar::millis_of(text).filter(|_| text >= "1970")
 }

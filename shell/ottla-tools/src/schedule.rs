@@ -1,4 +1,4 @@
-//! When records are due at a given rate, and their contents. Reads no clock.
+//! The send schedule and the record contents for performance tests. This module reads no clock.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl SendSchedule {
     /// Number of records that are due within a time; at least one.
     pub fn count(self, within: Duration) -> u64 {
         let exact = within.as_secs_f64() * self.rate;
-        // Rounding errors of the product must not add a record.
+        // Subtract a tiny amount, so that a floating-point error in the multiplication does not round up to one more record.
         ((exact - exact * 1e-12).ceil() as u64).max(1)
     }
 }
@@ -31,7 +31,7 @@ pub struct Payload {
     record_bytes: usize,
 }
 
-/// Bytes of the stamp: the run's number and the time when the record was due.
+/// The size of the stamp at the start of a value. The stamp holds the run's number and the time at which the record was due.
 pub const STAMP_BYTES: usize = 16;
 
 impl Payload {

@@ -63,7 +63,8 @@ impl TextInput {
         match self.encoding {
             Encoding::Utf16(unit) => self.decode(unit, ended)?,
             _ if self.text.is_empty() => self.text = std::mem::take(&mut self.raw),
-            // Checked first: the buffer would double its size for the bytes beyond the limit.
+            // Check the limit before appending, because the buffer would otherwise double its capacity for bytes that are rejected
+            // anyway.
             _ if searched + self.raw.len() > LINE_BYTES_MAX && !self.raw.contains(&b'\n') => {
                 return Err(too_long());
             }

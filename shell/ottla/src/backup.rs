@@ -238,7 +238,7 @@ async fn with_progress<T>(
     outcome.map_err(ending)
 }
 
-/// Rewrites one line of a terminal each second. A log gets a line every ten seconds of long work.
+/// Shows the progress. On a terminal it rewrites one line each second. Otherwise it prints a line every ten seconds.
 async fn show(env: &OsEnv, progress: &BackupProgress) -> Infallible {
     let is_terminal = std::io::stderr().is_terminal();
     let mut last = (env.now(), progress.bytes());
@@ -269,7 +269,7 @@ fn counted(count: u64, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
-/// With milliseconds, so that `--at` finds the same restore point.
+/// Formats a time in UTC. It includes the milliseconds, so that passing it to `--at` selects the same restore point.
 fn utc(time_ms: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp(time_ms.div_euclid(1000)).ok();
     let text = time.and_then(|time| time.format(&Rfc3339).ok());

@@ -1,4 +1,4 @@
-//! Warns about listeners that let in more clients than their operator may think.
+//! Warns about listeners that accept more clients than their operator may expect.
 
 use std::net::SocketAddr;
 

@@ -31,12 +31,12 @@ pub(crate) fn routes(config: &BrokerConfig) -> Arc<RouteTable> {
     table.with_document()
 }
 
-/// Gives a node its schema registry. Returns it as a part for the routes.
+/// Creates the node's schema registry and attaches it to the broker. Returns it as an extension for the HTTP routes.
 #[cfg(feature = "schemas")]
 pub(crate) fn attach_schemas(broker: &mut Broker<OsEnv>) -> Extensions {
     let callers = broker.callers();
     let client = ottla_on_os::client_of(&callers, &ottla_broker::callers::HttpCaller::node());
-    // A quarter of the budget, as for HTTP.
+    // The registry gets a quarter of the node's memory budget, as the HTTP server does.
     let registry = ottla_registry::SchemaRegistry::of_node(client, callers.memory_bytes());
     broker.attach_schemas(registry.clone());
     let mut parts = Extensions::new();
@@ -67,7 +67,7 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), String> {
     }
 }
 
-/// Opens the store of `ottla.tier.url`. It sends no request: a store that fails must not keep a node from starting.
+/// Opens the object store of `ottla.tier.url`. It sends no request, because a failing store must not keep the node from starting.
 pub(crate) fn tier_store(
     env: &OsEnv,
     config: &BrokerConfig,
@@ -87,7 +87,8 @@ pub(crate) fn needs(thing: &str, feature: &str) -> String {
     format!("{thing} needs the feature `{feature}`, which this ottla was built without")
 }
 
-/// Ends the process as clap does. An unknown command may belong to a feature that this build lacks.
+/// Prints a command-line error and exits, as clap does. It adds a note if an unknown command may belong to a feature that this
+/// build lacks.
 pub(crate) fn refuse_line(error: &clap::Error) -> ! {
     let note = left_out(&[
         (

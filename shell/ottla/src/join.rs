@@ -31,7 +31,7 @@ const FILE: &str = "joined.properties";
 const TENTATIVE: &str = "joining.properties";
 /// Largest file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Limit for the cluster's answers.
+/// The time limit for the cluster's responses.
 const ASK_MAX: Duration = Duration::from_secs(20);
 /// Ports to try for the new node's listener.
 const PORTS: std::ops::Range<u16> = 9092..9192;
@@ -79,7 +79,8 @@ pub(crate) fn settings(
     Ok((read(&path)?, joining))
 }
 
-/// The node that the directories belong to, if any is formatted. Fails unless `node.id` names it: it may be running.
+/// Returns the identity of the node that the data directories belong to, if any of them is formatted. Fails unless `node.id` names
+/// that node, because it may still be running.
 fn owner(given: &Layers) -> Result<Option<MetaProperties>, String> {
     let listed = given.set_value("log.dirs").or_else(|| given.set_value("log.dir"));
     let main = data_dir(given);

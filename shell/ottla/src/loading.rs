@@ -94,7 +94,7 @@ fn collect(flags: &ServerFlags) -> Result<Loaded, Vec<String>> {
     Ok(Loaded { layers, notes, warnings, mistakes, joining, as_kafka, zookeeper })
 }
 
-/// Replaces the placeholders in the settings, and in the images' variables, whose values become settings.
+/// Resolves the config provider placeholders in the settings, and in the container images' variables that later become settings.
 fn resolve(
     settings: &mut [Setting],
     variables: &mut [(String, String)],
@@ -109,7 +109,8 @@ fn resolve(
     Ok(provided)
 }
 
-/// Takes the user's keys from `complete`, because the names of listeners in variables have been corrected there.
+/// Finds the user's `listener.name.` keys that name no existing listener. It takes the keys from `complete`, because the listener
+/// names from environment variables have been corrected there.
 fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String> {
     let is_written = |setting: &&Setting| {
         setting.key.starts_with("listener.name.")
@@ -156,7 +157,8 @@ fn environment_settings(errors: &mut Vec<String>) -> Environment {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let mut environment = environment::parse(variables);
-    // Bitnami's login file needs no option that names it, but may refer to properties.
+    // Keep the JVM options even if they name no JAAS file. Bitnami's JAAS file is found without an option, but may refer to `-D`
+    // properties.
     if let Ok(options) = std::env::var(OPTIONS)
         && environment.security.iter().all(|(name, _)| name != OPTIONS)
         && options.contains("-D")

@@ -20,7 +20,7 @@ const FILTER: &str = "OTTLA_LOG";
 /// Variable with `text` or `json`.
 const FORMAT: &str = "OTTLA_LOG_FORMAT";
 
-/// A process has one log.
+/// The log levels of this process. They are global because a process has only one log.
 static LEVELS: OnceLock<LogLevels> = OnceLock::new();
 
 /// Starts logging. Invalid variables are reported once logging works.

@@ -206,7 +206,8 @@ fn fail(exit: Exit, reason: &str) -> Exit {
     exit
 }
 
-/// Rewrites one line of a terminal each second. A log gets a line each minute in which something has changed.
+/// Shows the progress. On a terminal it rewrites one line each second. Otherwise it logs a line each minute, if anything has
+/// changed.
 async fn show(env: &OsEnv, progress: &MirrorProgress) -> Infallible {
     let is_terminal = std::io::stderr().is_terminal();
     let seconds = if is_terminal { 1 } else { 60 };
@@ -216,7 +217,8 @@ async fn show(env: &OsEnv, progress: &MirrorProgress) -> Infallible {
         let now = progress.summary(env.now());
         let text = line(&now, (now.bytes - last.bytes) / seconds);
         if is_terminal {
-            // The cursor goes back to the start, so that a line of the log replaces this one. Nothing wraps meanwhile.
+            // Return the cursor to the start of the line, so that the next log line overwrites this one. Line wrapping is off while
+            // it is printed.
             output::log(&format!("{CLEAR_LINE}\x1b[?7l{text}\x1b[?7h\r"));
         } else if now != last {
             tracing::info!("{text}");

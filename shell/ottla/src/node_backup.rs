@@ -1,4 +1,4 @@
-//! The backup inside a node, by the keys `ottla.backup.*`. It needs no login, and no ACL limits it.
+//! The backup that runs inside a node, configured by `ottla.backup.*`. It needs no credentials, and ACLs do not apply to it.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ impl NodeBackup {
         let NodeBackup { vault, every, keep, node_id } = self;
         let client = ottla_on_os::client_of(&broker.callers(), &HttpCaller::node());
         let (env, usual) = (client.env().clone(), BackupOptions::default());
-        // An eighth of the node's budget.
+        // The backup may use an eighth of the node's memory budget: half of the quarter that `memory_bytes` returns.
         let memory_bytes = (broker.callers().memory_bytes() / 2).min(usual.memory_bytes);
         let options = BackupOptions { keep, memory_bytes, ..usual };
         let mut schedule = BackupSchedule::new(BackupWriter::new(client, vault, options));

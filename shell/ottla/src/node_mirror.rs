@@ -1,4 +1,5 @@
-//! The mirror inside a node, by the keys `ottla.mirror.*`. The node's own side needs no login, and no ACL limits it.
+//! The mirror that runs inside a node and copies topics between clusters, configured by `ottla.mirror.*`. It needs no credentials
+//! for the node's own cluster, and ACLs do not apply to it there.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -18,7 +19,7 @@ use crate::mirror::CLIENT_ID;
 /// The mirror of a node, if it has one. Its settings have been checked.
 pub(crate) struct NodeMirror(Option<CheckedMirror>);
 
-/// Empty without a mirror, and after its end.
+/// The running mirror of a node. It holds `None` if the node has no mirror, or after the mirror has ended.
 pub(crate) struct RunningMirror(Option<Mirror>);
 
 struct CheckedMirror {

@@ -10,7 +10,8 @@ use ottla_tools::output::announce;
 /// Each message to systemd extends the startup timeout by this much.
 const START_EXTENSION: Duration = Duration::from_secs(60);
 
-/// Keeps systemd from killing a long recovery, which would only begin again. The node itself ends if a disk hangs.
+/// Keeps extending systemd's start timeout, so that a long recovery is not killed and then started all over again. If a disk hangs,
+/// the node ends by itself.
 pub(crate) async fn extend_start(env: &OsEnv) -> Infallible {
     loop {
         notify(&format!("EXTEND_TIMEOUT_USEC={}", START_EXTENSION.as_micros()));
@@ -35,7 +36,7 @@ pub(crate) fn stopping() {
     notify("STOPPING=1");
 }
 
-/// Shows systemd that the node lives. The network threads drive the timer, so the messages end if all of them hang.
+/// Sends keep-alive messages to systemd's watchdog. The network threads drive the timer, so the messages stop if all of them hang.
 pub(crate) async fn feed_watchdog(env: &OsEnv) -> Infallible {
     let Some(limit) = os::systemd_watchdog() else { return std::future::pending().await };
     loop {

@@ -27,7 +27,8 @@ use crate::{exposure, features, readiness};
 
 /// How often freed memory is returned to the operating system.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
-/// How often a joining node asks for a new id: more often than nodes will ever join at the same time.
+/// The maximum number of times that a joining node asks for a new id. It is larger than the number of nodes that will ever join at
+/// once.
 const JOIN_TRIES: u32 = 100;
 
 /// Runs a node until it is asked to stop.
@@ -185,7 +186,7 @@ async fn serve(
     if joining != JoinState::Done
         && let Err(error) = join::keep(&config)
     {
-        // The node runs. The next start finds the settings under the old name and continues with them.
+        // The node is running, so only warn. The next start finds the settings under the old file name and continues with them.
         tracing::warn!(%error, "cannot rename joining.properties to joined.properties; the next start tries again");
     }
     let console_url = http.as_ref().and_then(ottla_http::HttpServer::console_url);
@@ -213,7 +214,7 @@ async fn serve(
     ServeOutcome::Ended(if failed { Exit::Failed } else { Exit::Done })
 }
 
-/// These lines follow the banner, where people read them.
+/// Logs notes and warnings about the settings. They come right after the startup banner, where people will see them.
 fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Loaded) {
     container::address_notes(config).iter().for_each(|note| tracing::info!("{note}"));
     let exposed = exposure::warnings(config, broker.local_addrs());
@@ -232,7 +233,7 @@ async fn prepare(
     let tier = features::tier_store(env, config)?;
     let mirror = NodeMirror::read(env, config)?;
     let http = match HttpServer::start(env, config, features::routes(config)).await {
-        // Containers on the host's network share its ports.
+        // If only the image's default HTTP port fails, run without HTTP. Containers on the host's network compete for that port.
         Err(error) if container::is_default(config, "ottla.http.listen") => {
             tracing::warn!("this node runs without metrics and health checks: {error}");
             None
@@ -242,7 +243,8 @@ async fn prepare(
     Ok((http, mirror, backup, tier))
 }
 
-/// A joining node whose id or port was taken forgets them. Any other node logs why it does not start.
+/// Handles a failed start. A joining node whose id or port was taken by another node deletes its settings, so that it can try
+/// again. Any other node logs why it does not start.
 fn not_started(error: &StartError, config: &BrokerConfig, joining: JoinState) -> ServeOutcome {
     let is_taken = joining != JoinState::Done && is_taken(error, config);
     if !is_taken {
@@ -276,7 +278,7 @@ fn is_taken(error: &StartError, config: &BrokerConfig) -> bool {
     }
 }
 
-/// Returns memory to the operating system, so that an idle process does not keep what a load needed.
+/// Periodically returns freed memory to the operating system, so that an idle process does not keep the memory of an earlier peak.
 async fn give_back_memory(env: &OsEnv) -> Infallible {
     loop {
         env.sleep(GIVE_BACK_EVERY).await;

@@ -56,7 +56,7 @@ impl ChurnTopic {
 pub(crate) struct ChurnOutcome {
     pub(crate) made: u64,
     pub(crate) deleted: u64,
-    /// Topics whose first attempt to create them was answered with "already exists".
+    /// The number of topics for which the first attempt to create them failed with "already exists".
     pub(crate) there_already: u64,
     pub(crate) wrong: Vec<String>,
     kept: BTreeMap<&'static str, ChurnTopic>,

@@ -1,4 +1,5 @@
-//! Options of `chaos` and `mixed`, and the layouts of their clusters.
+//! The options of `chaos` and `mixed`. A layout describes a cluster as a comma-separated list with the software of each node, such
+//! as `kafka,kafka,ottla`. An act is a kind of disturbance, such as a kill or a network split.
 
 use std::path::PathBuf;
 
@@ -20,8 +21,8 @@ allow that, no power is cut, and the control cuts bytes off instead.";
 pub(crate) const MIXED_LAYOUTS: [&str; 4] =
     ["kafka,kafka,ottla", "kafka,ottla,ottla", "kafka,ottla:b,ottla:b", "ottla,kafka:b,kafka:b"];
 
-/// The disturbances of `mixed`. They cut no power: Apache Kafka acknowledges records that it has not synced, and its
-/// controller may elect a replica that has lost them.
+/// The disturbances of `mixed`. They include no power loss, because Apache Kafka acknowledges records that it has not synced, and
+/// its controller may elect a replica that has lost them.
 pub(crate) const MIXED_ACTS: [&str; 11] = [
     "kill", "kill-two", "kill-all", "restart", "pause", "unplug", "split", "mute", "ring", "flap",
     "move",
@@ -76,7 +77,7 @@ pub(crate) struct ChaosOptions {
 }
 
 impl ChaosOptions {
-    /// Settings of every node. Those of the command line come last, so they count.
+    /// The settings of every node. Those from the command line come last, so they override the others.
     pub(crate) fn settings(&self) -> Vec<String> {
         let soon = SOON.iter().filter(|_| !self.usual_timeouts).map(|one| one.to_string());
         soon.chain(self.run.settings.clone()).collect()

@@ -1,4 +1,4 @@
-//! The disturbances of a run, determined by the seed.
+//! Plans the rounds of a chaos run from its seed. Each round has one disturbance, such as a kill, a pause or a network fault.
 
 use std::time::Duration;
 

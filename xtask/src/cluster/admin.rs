@@ -6,7 +6,7 @@ use super::wire::{ResponseReader, WireRequest, WireResult, batch, refusal};
 
 /// Limit for a response.
 pub(crate) const LIMIT: Duration = Duration::from_secs(6);
-/// Timeout in requests that have one.
+/// The value of the timeout field in requests that have one.
 const ANSWER_MS: i32 = 5_000;
 const FETCH_BYTES_MAX: i32 = 8 << 20;
 const PRODUCE_BY_NAME: (i16, i16) = (0, 9);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use harness::{error_at, output, retry};
 
-/// Larger than the data of any run. Unwritten space takes no room.
+/// The size of a disk image. It exceeds the data of any run, and the file is sparse.
 const SIZE: &str = "8G";
 /// EXT4_IOC_SHUTDOWN without flushing the journal, in Python because no common tool can do it.
 const SHUTDOWN: &str = "import fcntl, os, struct, sys\n\
@@ -33,7 +33,7 @@ impl NodeDisk {
         run(Command::new("truncate").args(["-s", SIZE]).arg(&disk.image))?;
         run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(&disk.image))?;
         disk.mount()?;
-        // Nodes would take this directory for a part of their data.
+        // Remove `lost+found`, because nodes would take it for a part of their data.
         let _ = std::fs::remove_dir(disk.mount.join("lost+found"));
         Ok(disk)
     }

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-/// Below the ports that the system gives to outgoing connections, so that no client takes the port of a stopped node.
+/// The ports for nodes. They are below the system's ephemeral range, so that no client takes the port of a stopped node.
 const PORTS: std::ops::Range<u16> = 20_000..23_000;
 const CLIENT_PORT: u16 = 9_092;
 const CONTROLLER_PORT: u16 = 9_093;
@@ -85,8 +85,8 @@ impl TestNetwork {
         ip(&format!("link set v{node} down"))
     }
 
-    /// Drops packets from `from` to `to` silently, by sending them to a MAC address that does not exist. With a closed
-    /// route, the sender would get an error.
+    /// Silently drops packets from `from` to `to`, by sending them to a MAC address that does not exist. Removing the route instead
+    /// would give the sender an error.
     pub(crate) fn mute(&self, from: u16, to: u16) -> Result<(), String> {
         ip(&format!("-n n{from} neigh replace 10.77.0.{to} lladdr {NOBODY} nud permanent dev e0"))
     }

@@ -7,12 +7,12 @@ use harness::{NodeProcess, error_at, kafka};
 
 use super::network::TestNetwork;
 
-/// Any sixteen bytes, in base64 as Kafka writes them.
+/// The id of every test cluster: sixteen arbitrary bytes, in base64 as Kafka writes them.
 pub(crate) const CLUSTER_ID: &str = "b3R0bGEtY2hhb3MtMDAwMQ";
 /// Release version for formatting Kafka's data directories.
 const RELEASE: &str = "4.3";
-/// Features that stay off. A controller rejects brokers that lack a finalized feature, as earlier releases of Ottla do.
-/// Kafka's answers in `conformance/differential/recorded/cluster` were recorded with these levels.
+/// Features that stay off. A controller rejects brokers that lack a finalized feature, as earlier releases of Ottla do. Kafka's
+/// responses in `conformance/differential/recorded/cluster` were recorded with these levels.
 const TURNED_OFF: [&str; 3] = ["share.version=0", "streams.version=0", "transaction.version=0"];
 
 /// Software of a node.

@@ -13,7 +13,7 @@ use crate::files;
 
 /// Bytes of a batch up to and including its length field.
 const LOG_OVERHEAD: usize = 12;
-/// Most differences to report.
+/// The maximum number of differences to report.
 const DIFFERENCES_MAX: usize = 10;
 
 /// Batches of a replica, by base offset.
@@ -97,7 +97,7 @@ fn split(mut bytes: &[u8], into: &mut ReplicaBatches) -> Result<(), String> {
     while bytes.len() >= LOG_OVERHEAD {
         let base = i64::from_be_bytes(bytes[..8].try_into().expect("eight bytes"));
         let length = i32::from_be_bytes(bytes[8..12].try_into().expect("four bytes"));
-        // Nodes extend files with zeroes in advance.
+        // Nodes preallocate segment files with zeroes, so zeroes mark the end of the data.
         if length == 0 && bytes.iter().all(|byte| *byte == 0) {
             return Ok(());
         }

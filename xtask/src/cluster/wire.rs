@@ -10,7 +10,7 @@ const FRAME_BYTES_MAX: usize = 64 << 20;
 /// Size of a batch header.
 const BATCH_HEADER: usize = 61;
 const CLIENT_ID: &[u8] = b"ottla-xtask";
-/// Each request has a connection of its own.
+/// All requests use the same correlation id, because each has a connection of its own.
 const CORRELATION_ID: i32 = 1;
 
 /// Outcome of a request.

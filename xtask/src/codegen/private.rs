@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::schema::MessageSchema;
 
-/// Kafka counts its tags from 0, and gives out a few in a year.
+/// The lowest tag of Ottla's own fields. Kafka counts its tags from 0 and adds only a few per year, so they will not collide.
 const TAG_MIN: u32 = 10_000;
 /// Types of members, with their names in Rust.
 const PRIMITIVES: [(&str, &str); 10] = [
@@ -166,8 +166,8 @@ fn check_content(item: &PrivateItem, items: &[PrivateItem]) -> Result<(), String
     Ok(())
 }
 
-/// Rule: in one structure, a tag names one field. Reason: nothing else tells a reader which layout follows. Without the
-/// rule, a node would take one field's bytes for the other's.
+/// Checks that no two fields in one structure have the same tag. Only the tag tells a reader which layout follows, so a node would
+/// otherwise take one field's bytes for the other's.
 fn check_places(items: &[PrivateItem], messages: &[MessageSchema]) -> Result<(), String> {
     let mut taken = BTreeMap::new();
     for item in items {

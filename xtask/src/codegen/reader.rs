@@ -85,7 +85,8 @@ fn read_field(message: &MessageSchema, structure: &Struct, field: &SchemaField) 
         return read_value(message, field, &label, false);
     }
     let Some(nullable) = field.nullable else {
-        // Records that are not nullable in the schema: null is an error, but the type stays optional.
+        // This is a records field that the schema does not allow to be null. Reading null is an error, but its Rust type is still
+        // an `Option`.
         return format!("Some({})", read_value(message, field, &label, false));
     };
     let read = read_value(message, field, &label, true);

@@ -80,7 +80,7 @@ fn tags(message: &MessageSchema, structure: &Struct, body: &mut String) {
     body.push_str("        e.put_unsigned_varint(count as u32);\n        let mut at = 0;\n");
     for field in &tagged {
         let tag = field.tag.unwrap_or(0);
-        // Also if the version lacks the field: its tag is still reserved in this version.
+        // Write the unknown tags that come before this one even if the version lacks the field, because its tag is still reserved.
         let raw = format!("at = e.raw_tags(unknown, at, {tag})?;");
         let _ = match condition(field.versions, message.versions) {
             Some(when) => writeln!(body, "        if {when} {{ {raw} }}"),

@@ -21,7 +21,7 @@ pub(crate) struct ConformanceClient {
 const PYTHON: &str = "test -x .venv/bin/python -a .venv/done -nt requirements.txt || \
     { python3 -m venv .venv && .venv/bin/pip install -q -r requirements.txt && touch .venv/done; }";
 const JAVA: &str = "../../harness/fetch-kafka tools";
-/// For scripts that use the clients of other rows.
+/// The install command of programs that reuse the clients of other entries. It only checks that those are installed.
 const OTHER_CLIENTS: &str = "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs \
     -a -x franz-go/franz-go || { echo 'run the clients kafkajs, kafka-python, franz-go and java first' >&2; false; }";
 
@@ -150,7 +150,7 @@ pub(crate) const CLIENTS: [ConformanceClient; 21] = [
     ConformanceClient {
         name: "acls",
         folder: ".",
-        // Installed for the other clients.
+        // This program installs nothing. It uses what the other clients have installed.
         install: "test -d kafkajs/node_modules/kafkajs -a -x python/.venv/bin/python -a -d java/target/libs || \
             { echo 'run the clients kafkajs, kafka-python and java first' >&2; false; }",
         run: "./acls.py",

@@ -14,8 +14,8 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 /// Central has no shell of 4.4.
 const TOOLS_LEVEL: &str = "4.3-IV0";
 
-/// Kafka's tools for clusters get a cluster of their own: their metadata version has no dead letters, and the metadata
-/// shell reads only a short log in time.
+/// Runs the clients against a cluster. The tests of Kafka's cluster tools get a cluster of their own, because they need a metadata
+/// version without dead letters, and because the metadata shell would time out on a long log.
 pub(super) fn run(options: &ConformanceOptions) -> Result<Vec<ClientResult>, String> {
     let is_tool = |client: &&ConformanceClient| client.nodes > 1 && options.run.is_none();
     let (tools, others): (Vec<_>, Vec<_>) = options.clients.iter().copied().partition(is_tool);
@@ -40,7 +40,7 @@ fn on_new_cluster(
     let network = TestNetwork::loopback(options.nodes)?;
     let mut more = vec!["auto.create.topics.enable=true".to_string()];
     more.extend(super::SETTINGS.map(str::to_owned));
-    // On a busy machine a follower would leave the ISR at times, and the checks compare it.
+    // Allow a long delay. On a busy machine a follower would otherwise drop out of the ISR, which the checks compare.
     more.push("ottla.replica.delay.max.ms=10000".to_owned());
     more.extend(level.map(|level| format!("ottla.metadata.version={level}")));
     let mut cluster = TestCluster::prepare(&node_specs, network, &folder, &more, false)?;

@@ -24,7 +24,7 @@ const ERRORS: [(&str, i32); 11] = [
     ("ESTALE", 116),
     ("EDQUOT", 122),
 ];
-/// Most calls to remember per run.
+/// The maximum number of calls to remember per run.
 const SEEN_MAX: usize = 100_000;
 
 /// Error or delay for a call.

@@ -22,7 +22,7 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(5);
 /// Name of the final run without errors.
 const VERIFY_RUN: &str = "after";
-/// Most violated guarantees to report per round.
+/// The maximum number of violated guarantees to report per round.
 const REPORTED_MAX: usize = 4;
 
 /// The run in which the call fails.
@@ -122,7 +122,8 @@ impl FaultWorld {
         Ok(place)
     }
 
-    /// Starts a node. `Some` watches its calls, and makes one fail if there is a fault in it.
+    /// Starts a node. If the last argument is `Some`, the node's system calls are watched, and if it contains a fault, that call
+    /// fails.
     fn start(
         &self,
         place: &Path,
@@ -218,7 +219,7 @@ impl FaultWorld {
         harness::spawn(&mut command)
     }
 
-    /// Starts the node without errors, reads all records, and compares them with the answers that clients got.
+    /// Starts the node without errors, reads all records, and compares them with the responses that clients got.
     fn restart_and_verify(&self, place: &Path, broken: &mut Vec<String>) -> Result<(), String> {
         let mut node = self.start(place, VERIFY_RUN, None)?;
         let Some(Ok(address)) = node.ready() else {
@@ -248,7 +249,7 @@ impl FaultedNode {
             let text = std::fs::read_to_string(&self.process.log).unwrap_or_default();
             let banner = text.split_once(" is ready in ").map(|(_, banner)| banner);
             let line = banner.and_then(|b| b.lines().find(|line| line.contains("  PLAINTEXT")));
-            // The banner's next line is there, so this one is complete.
+            // Use the address only once the banner's next line is there, because the address line is then complete.
             let line = line.filter(|_| text.contains("\n  cluster"));
             let address = line.and_then(|line| line.split_whitespace().last());
             address.map(|address| Ok(address.to_owned())).or(ended.map(Err))
@@ -256,8 +257,8 @@ impl FaultedNode {
     }
 }
 
-/// Whether the log names the file whose call failed. Temporary files count under their final name, and the files of a
-/// deleted log under its folder, which goes as a whole.
+/// Whether the node's log names the file whose call failed. For a temporary file, its final name counts. For a file of a deleted
+/// partition, the partition directory counts, because it is deleted as a whole.
 fn names(log: &Path, failed: Option<&Path>) -> bool {
     let is_deleted = |folder: &&Path| folder.to_string_lossy().ends_with("-delete");
     let failed = failed.and_then(Path::parent).filter(is_deleted).or(failed);

@@ -140,7 +140,7 @@ pub(super) fn end_with_this_thread(command: &mut Command) {
 /// Receives the calls of all processes with the filter.
 pub(super) struct CallListener(OwnedFd);
 
-/// A call that waits for an answer.
+/// A paused system call that waits until this process lets it proceed or answers it.
 #[derive(Debug)]
 pub(super) struct PausedCall {
     notice: SeccompNotification,

@@ -2,7 +2,7 @@
 
 /// Group of tests that also fail with Apache Kafka.
 const KAFKA_TOO: &str = "Apache Kafka fails too";
-/// Group of tests that pass only in some runs, for reasons outside Ottla. Their lines are never stale.
+/// The group of tests that pass only in some runs, for reasons outside Ottla. It is not an error if such a listed test passes.
 const UNSTEADY: &str = "unsteady";
 
 /// One line of the list.

@@ -17,7 +17,7 @@ pub(super) struct SuiteVerdict {
     pub(super) allowed: BTreeMap<String, usize>,
     /// Failures that are not listed, each with the suite's message.
     pub(super) unexpected: Vec<String>,
-    /// Lines whose test passes or does not exist.
+    /// The lines of the allow list whose test passes or does not exist.
     pub(super) stale: Vec<String>,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::source::Source;
 
-/// Released programs use both types of this name in `ottla-protocol`.
+/// The one allowed duplicate. `ottla-protocol` has two types of this name, and programs written for a release use both.
 const RELEASED_TWICE: &str = "Record";
 
 pub(super) fn check(rust: &[Source]) -> Vec<String> {

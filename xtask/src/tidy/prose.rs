@@ -1,4 +1,4 @@
-//! Checks that no retired name returns.
+//! Checks that names which were retired as unclear are not used again.
 
 use crate::source::Source;
 

@@ -16,7 +16,8 @@ const TEST_ORACLES: &[&str] = &["apache-avro"];
 const PARTS: [&[&str]; 8] =
     [SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS, BACKUP, BINARY, TEST_ORACLES];
 
-/// A package, its features, and the parts that it builds. It builds no other part.
+/// Each entry has a package, its enabled features, and the optional parts that this build must contain. It must contain no other
+/// part.
 const BUILDS: [(&str, &str, &[&[&str]]); 9] = [
     ("ottla-broker", "", &[]),
     ("ottla-testing", "default", &[]),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use harness::error_at;
 
-/// The most WAL groups (writes of the write-ahead log) to erase: enough to lose records, but not their topics as well.
+/// The maximum number of WAL groups (writes of the write-ahead log) to erase. It is enough to lose records, but not their topics.
 const GROUPS: usize = 8;
 /// A WAL group begins at a multiple of this with [`MAGIC`]; see docs/storage-format.md.
 const ALIGNMENT: usize = 64;

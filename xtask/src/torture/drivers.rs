@@ -1,5 +1,5 @@
-//! The client processes of a run. Each writes its history to standard output, and ends when its standard input is
-//! closed.
+//! The client processes of a run, called drivers. Each writes its history (one JSON line for each send, acknowledgement and read)
+//! to standard output, and ends when its standard input is closed.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Write};
@@ -174,7 +174,7 @@ impl Drivers {
                     late.push(format!("{name} has requests without an outcome after {END_LIMIT:?}"))
                 }
             }
-            // The history ends with the process.
+            // End the process first, because the thread that records its history runs until its output is closed.
             drop(child);
             let _ = history.join();
         }

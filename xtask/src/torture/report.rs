@@ -13,7 +13,7 @@ use serde_json::json;
 use super::drivers::EventCounts;
 use crate::files;
 
-/// Most violations to print per guarantee.
+/// The maximum number of violations to print per guarantee.
 const VIOLATIONS_MAX: usize = 20;
 
 /// Results of a run.
@@ -27,7 +27,7 @@ pub(crate) struct TortureReport {
     figures: Vec<(&'static str, String)>,
     starts: Vec<Duration>,
     before: EventCounts,
-    /// Errors that are not in any history.
+    /// The errors that the task has found by itself, and that do not show in the clients' histories.
     pub(crate) wrong: Vec<String>,
     /// Violated guarantees, each with its first violations.
     broken: Vec<(String, Vec<String>)>,

@@ -1,8 +1,9 @@
-//! The fixed load of `cargo xtask faults`, and reading it back. Writes one JSON object per line to standard output, in
-//! the format of pure/ottla-judge/src/lines.rs. All steps run one after the other, always in the same order.
+//! The fixed client workload of `cargo xtask faults`, and the reader that checks its records afterwards. It writes one JSON object
+//! per line to standard output, in the format of pure/ottla-judge/src/lines.rs. All steps run one after the other, always in the
+//! same order.
 //!
-//! `ROLE=load LIFE=n` exits with 0 if every partition accepts records in the end, otherwise with 3. `ROLE=read` exits
-//! with 0 once all records are read.
+//! `ROLE=load LIFE=n` runs the workload for the node's run number n. It exits with 0 if every partition accepts records in the end,
+//! and otherwise with 3. `ROLE=read` exits with 0 once all records are read.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

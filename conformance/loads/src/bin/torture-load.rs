@@ -1,5 +1,5 @@
-//! The load of Ottla's own client for `cargo xtask torture`, which kills the broker again and again. Writes one JSON
-//! object per line to standard output, in the format of pure/ottla-judge/src/lines.rs. Runs until standard input ends,
+//! The workload that `cargo xtask torture` runs with Ottla's own client, while it kills the broker again and again. It writes one
+//! JSON object per line to standard output, in the format of pure/ottla-judge/src/lines.rs. It runs until standard input ends, and
 //! then waits for the result of every record.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -20,7 +20,7 @@ use ottla_protocol::records::Compression;
 use ottla_protocol::{ErrorCode, Str};
 use parking_lot::Mutex;
 
-/// Most records in flight per producer.
+/// The maximum number of records in flight per producer.
 const WAITING_MAX: usize = 3000;
 /// Delivery timeout: after this time every result is known.
 const OUTCOME_LIMIT: Duration = Duration::from_secs(120);
@@ -250,7 +250,8 @@ async fn membership(
             continue;
         };
         if consumer.membership() != member {
-            // Other members may have read on from here. The member that reads a record again also commits it.
+            // The group has rebalanced, and other members may have consumed further. So drop the offsets that are not committed
+            // yet: the member that reads a record again commits it.
             member = consumer.membership();
             read.clear();
             load.note(who, "seek", None, "");

@@ -71,7 +71,7 @@ fn dev(mut flags: DevCertificates, now: Duration) -> CommandResult {
     let folder = std::path::absolute(&flags.folder)?;
     let listen = if flags.hosts.is_empty() { "localhost" } else { "" };
     flags.hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
-    // Valid since yesterday, for machines whose clock is behind.
+    // The certificates are valid from yesterday on, so that machines whose clock is behind accept them.
     let ca = DevelopmentCa::new(now.saturating_sub(DAY)..now + DAY * flags.days)
         .map_err(Failure::Other)?;
     let server = format!(
@@ -103,9 +103,9 @@ fn dev(mut flags: DevCertificates, now: Duration) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// The settings that name a keystore and the CA.
+/// Returns the lines of a properties file that point to a keystore and to the CA certificate.
 fn stores(folder: &Path, keystore: &str) -> String {
-    // Java reads properties as ISO-8859-1, and the backslash escapes.
+    // Java reads a properties file as ISO-8859-1 and treats a backslash as an escape, so escape all but printable ASCII.
     let escape = |unit: u16| match u8::try_from(unit) {
         Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
         _ => format!("\\u{unit:04x}"),

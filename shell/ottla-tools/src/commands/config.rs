@@ -90,7 +90,8 @@ pub fn run(command: &RunningConfigCommand) -> Exit {
 }
 
 impl SettingsOwner {
-    /// Requests about a missing topic or broker would be retried until their time is up.
+    /// Returns the config resource that the flags name. It checks that the topic or broker exists, because requests about a missing
+    /// one would be retried until they time out.
     async fn resource(&self, admin: &Admin<OsEnv>) -> CommandResult<Resource> {
         Ok(match (&self.topic, &self.group, self.broker) {
             (Some(topic), ..) => {
@@ -139,7 +140,7 @@ async fn get(
     if let Some(key) = keys.iter().find(|key| !entries.iter().any(|(_, one)| *one.name == ***key)) {
         return Err(unknown(key));
     }
-    // Brokers that agree share a row.
+    // Brokers that have the same value for a key share one row of the output.
     let mut rows: BTreeMap<_, Vec<i32>> = BTreeMap::new();
     for (broker, entry) in &entries {
         let is_wanted = match keys {
@@ -201,7 +202,7 @@ async fn change(
     }
     if *resource == Resource::Broker(None) {
         let keys: BTreeSet<&str> = wanted.iter().map(|(key, _)| key.as_str()).collect();
-        // The change is already made. If a broker does not answer, only this warning is lost.
+        // The change has already been made. If a broker does not respond now, the user only misses a warning, so ignore the error.
         for (broker, ConfigEntry { name, source, .. }) in
             effective_settings(admin, resource).await.unwrap_or_default()
         {

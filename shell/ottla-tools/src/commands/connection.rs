@@ -86,14 +86,14 @@ impl ClusterFlags {
         Ok(Client::with_security(env, options, security.unwrap_or_default()))
     }
 
-    /// The time limit for waits that must not be zero.
+    /// Returns `--timeout`, but at least one second. Use it for waits that would always fail with a limit of zero.
     pub(super) fn time_limit(&self) -> Duration {
         self.timeout.max(SECOND)
     }
 
-    /// The connection that flags, variables and profile make together.
+    /// Combines the flags, the environment variables and the profile into the settings of the connection.
     pub(super) fn chosen(&self) -> CommandResult<ConnectionProfile> {
-        // A profile on the command line counts more than all variables.
+        // If the command line names a profile, the environment variables are ignored.
         let variable = |name| std::env::var_os(name).filter(|_| self.profile.is_none());
         let text = |name| variable(name).map(|value| value.to_string_lossy().into_owned());
         let name = text("OTTLA_PROFILE").filter(|name| !name.is_empty());
@@ -106,7 +106,8 @@ impl ClusterFlags {
                     "OTTLA_PROFILE and OTTLA_BOOTSTRAP both name a cluster: unset one of them";
                 return Err(Failure::Input(text.to_owned()));
             }
-            // The login of a profile must not go to another cluster by accident.
+            // An address without a named profile uses no profile, so that the current profile's credentials do not go to another
+            // cluster.
             (None, Some(_)) => ConnectionProfile::default(),
         };
         let file = self

@@ -187,11 +187,11 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     exit
 }
 
-/// The timestamps that `--from` and `--until` enclose, if the second is a time.
+/// Returns the range of timestamps between `--from` and `--until`, if `--until` is a time.
 ///
-/// Producers choose timestamps, so a partition may have an earlier one after a later one. Stopping at the first record after
-/// `--until` would miss that earlier one. A member of a group does stop there, or it would commit the records that it has passed
-/// over.
+/// Producers choose timestamps, so a record may have an earlier timestamp than the record before it. Stopping at the first record
+/// after `--until` would miss such records. A member of a group does stop there, because it would otherwise commit the offsets of
+/// records that it has skipped.
 fn time_window(flags: &Consume, now_ms: i64) -> Option<Range<i64>> {
     let time = |position| match position {
         Position::Time(ms) => Some(ms),
@@ -311,7 +311,8 @@ struct ConsumeLoop<'a> {
     flags: &'a Consume,
     admin: Admin<OsEnv>,
     decoder: Option<RecordDecoder>,
-    /// The registry or the cluster has failed. The member must still leave its group, or the next one would wait for it.
+    /// The error of the schema registry or the cluster that ends the loop. It is kept until the consumer has left its group,
+    /// because the next member would otherwise wait for this one.
     failure: Option<Failure>,
     written: u64,
     /// Offset to stop at, for each partition.
@@ -337,8 +338,8 @@ impl ConsumeLoop<'_> {
             let is_limited = self.flags.num.is_some_and(|limit| self.written >= limit);
             let is_complete =
                 is_limited || self.ends.as_ref().is_some_and(|ends| is_at_end(&consumer, ends));
-            // Partitions are fetched in no fixed order, so with --num the next pass could select different records. Make it stop
-            // where this pass has stopped.
+            // Partitions are fetched in no fixed order, so with --num the next pass could select different records. Make the next
+            // pass stop at the offsets where this pass has stopped.
             for (partition, end) in
                 self.ends.iter_mut().flatten().filter(|_| pass == QueryPass::Columns)
             {
@@ -407,7 +408,7 @@ impl ConsumeLoop<'_> {
         }
     }
 
-    /// Writes records. Returns false if standard output takes no more.
+    /// Writes records. Returns false if standard output can no longer be written.
     async fn write(
         &mut self,
         consumer: &mut Consumer<OsEnv>,
@@ -425,7 +426,8 @@ impl ConsumeLoop<'_> {
                 self.failure =
                     self.take((&partition, record), prints_decoded, &mut out).await.err();
             }
-            // Not written, so it must not be committed: seek back to the first skipped record, and fetch no more.
+            // This record is not written, so its offset must not be committed. Seek back to the partition's first skipped record,
+            // and pause the partition.
             if (!is_wanted || self.failure.is_some()) && skipped.insert(partition.clone()) {
                 consumer.seek(&partition, record.offset)?;
                 consumer.pause(&partition)?;
@@ -435,7 +437,8 @@ impl ConsumeLoop<'_> {
         match stdout.write_all(&out).and_then(|()| stdout.flush()) {
             Ok(()) => Ok(true),
             Err(error) => {
-                // Some of these records were not written, so none must be committed: seek back to the first ones.
+                // Some of these records were not written, so none may be committed. Seek back to the first record of each
+                // partition.
                 for record in records.iter().rev() {
                     let partition = TopicPartition::new(record.topic.clone(), record.partition);
                     consumer.seek(&partition, record.offset)?;
@@ -448,8 +451,8 @@ impl ConsumeLoop<'_> {
         }
     }
 
-    /// `prints_decoded` says that key and value are decoded for the output. Otherwise only the parts that the filter reads are
-    /// decoded. Appends the record to `out` if the query selects it.
+    /// Appends the record to `out` if the query selects it. If `prints_decoded` is set, the key and the value are decoded for the
+    /// output. Otherwise only the parts that the filter reads are decoded.
     async fn take(
         &mut self,
         (partition, record): (&TopicPartition, &ConsumedRecord),

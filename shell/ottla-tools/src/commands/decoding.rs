@@ -48,7 +48,7 @@ pub(super) enum SchemaIdLocation {
 }
 
 pub(super) struct RecordDecoder {
-    /// `None` after a failure of a registry that the user did not ask for.
+    /// The registry's client. It becomes `None` if the registry fails and the user has not explicitly asked for decoding.
     registry: Option<RegistryClient>,
     /// Used to find the registry's address before the first schema is needed.
     client: Client<OsEnv>,
@@ -60,14 +60,15 @@ pub(super) struct RecordDecoder {
     warnings: usize,
 }
 
-/// Most schemas and unknown ids to remember.
+/// The maximum number of schemas and unknown ids in the cache.
 const SCHEMAS_MAX: usize = 10_000;
 const WARNINGS_MAX: usize = 10;
-/// A person at a terminal waits this long for a registry that they did not ask for.
+/// The time limit for the registry if records are decoded only because the output is a terminal, and not at the user's request.
 const UNASKED_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl RecordDecoder {
-    /// If decoding `is_asked_for`, a registry that fails ends the command. Otherwise records go on as they are.
+    /// If the user has asked for decoding (`is_asked_for`), a failure of the registry ends the command. Otherwise the records are
+    /// printed undecoded after such a failure.
     pub(super) fn new(
         mut registry: RegistryClient,
         client: Client<OsEnv>,
@@ -88,12 +89,12 @@ impl RecordDecoder {
         }
     }
 
-    /// Asks the registry again for the ids that it did not know.
+    /// Removes the unknown ids from the cache, so that the registry is asked for them again.
     pub(super) fn forget_unknown(&mut self) {
         self.schemas.retain(|_, schema| schema.is_some());
     }
 
-    /// The key and the value of a record, each if it is `wanted`.
+    /// Decodes the key and the value of a record. `wanted` says which of the two to decode.
     pub(super) async fn decode(
         &mut self,
         record: &ConsumedRecord,
@@ -128,7 +129,8 @@ impl RecordDecoder {
             _ => return Ok(None),
         };
         let route = match &mark {
-            // Each context has its own ids, and the topic tells which one is meant.
+            // Each schema context of the registry has its own ids. The topic and the subject tell the registry which context is
+            // meant.
             SchemaIdLocation::Id(id) => {
                 let topic = escaped(&record.topic);
                 format!("/schemas/ids/{id}?subject={topic}-{name}&topic={topic}")

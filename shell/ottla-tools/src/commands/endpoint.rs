@@ -11,7 +11,8 @@ use super::profiles::ProfileFile;
 use super::{ClusterFlags, Failure, login};
 use crate::exit::Exit;
 
-/// The addresses and the file with the login. A `place` without a colon is the name of a profile.
+/// Returns the bootstrap addresses and the path of the client's properties file. `place` is either the addresses or, if it has no
+/// colon, the name of a profile.
 ///
 /// # Errors
 /// If there is no such profile.
@@ -43,10 +44,10 @@ pub fn client(
     Ok(Client::with_security(env.clone(), options, security.unwrap_or_default()))
 }
 
-/// The connected client that the usual flags name, for a command of another crate.
+/// Connects to the cluster that the common connection flags name. It is for commands that are defined in another crate.
 ///
 /// # Errors
-/// The exit code and the reason.
+/// Returns the exit code and the error message if the connection fails.
 pub async fn connect(env: &OsEnv, flags: &ClusterFlags) -> Result<Client<OsEnv>, (Exit, String)> {
     flags.connect(env.clone()).await.map_err(|fault| (fault.exit(), fault.text()))
 }
@@ -56,5 +57,6 @@ pub fn exit_of(error: &Error) -> Exit {
     Failure::Client(error.clone()).exit()
 }
 
-/// Long enough for a change of leader. After it the caller reports the outage, and tries again.
+/// The time for which the client retries a request, which is long enough for a leader change. After that, the caller reports the
+/// outage and tries again.
 const RETRIES_MAX: Duration = Duration::from_secs(10);

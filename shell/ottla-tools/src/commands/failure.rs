@@ -13,13 +13,13 @@ pub(super) enum Failure {
     Client(Error),
     /// The command line or the input is invalid.
     Input(String),
-    /// Standard input or output, a file, a process.
+    /// An I/O error on standard input or output, on a file, or with a child process.
     Io(std::io::Error),
     /// The named topic, group or node does not exist.
     NotFound(String),
     /// The schema registry cannot be reached.
     Unreachable(String),
-    /// The schema registry wants another login.
+    /// The schema registry denied access with these credentials.
     Denied(String),
     /// The schema registry does not answer.
     TimedOut(String),

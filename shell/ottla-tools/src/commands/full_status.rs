@@ -7,7 +7,8 @@ use ottla_client::{Admin, Error};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 
-/// Longer than a broker's usual session: by then the controller has fenced one that stays silent.
+/// The time limit for all nodes to respond. It is longer than the usual broker session timeout, so the controller has fenced a
+/// silent broker by then.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 

@@ -50,7 +50,7 @@ pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
     Ok(security)
 }
 
-/// TLS and login by the keys of a Java client.
+/// Builds the TLS and SASL settings from the keys of a Java client. `value` looks up a key.
 ///
 /// # Errors
 /// If a setting is missing or wrong.

@@ -7,7 +7,7 @@ use ottla_env::{Env, os};
 
 use super::ClusterFlags;
 
-/// Short, because the user is waiting for the shell's completion.
+/// The time limit for the cluster's response. It is short because the user is waiting for the shell's completion.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// The kind of name that an argument takes.

@@ -139,7 +139,7 @@ impl Produce {
         }
     }
 
-    /// `None` for lines, which need no loader.
+    /// Returns the options for reading CSV or JSON input as a table. `None` if the input is read line by line.
     fn load_options(&self) -> Result<Option<LoadOptions>, String> {
         Ok(self.table.options(self.input.table_format())?.map(|options| LoadOptions {
             keeps_partition: self.keep_partition,
@@ -159,17 +159,19 @@ impl Input {
         }
     }
 
-    /// The word for a part of the input in messages.
+    /// The word that messages use for one unit of the input, such as "line" or "row".
     fn unit(self) -> &'static str {
         self.table_format().map_or("line", TableFormat::unit)
     }
 }
 
-/// Most acknowledgements to collect before reading on.
+/// The maximum number of pending acknowledgements. When it is reached, the command waits for them before it reads more input.
 const DELIVERIES_MAX: usize = 10_000;
-/// A topic may reject a larger record. So later lines wait for its acknowledgement, to avoid a gap in the middle of the input.
+/// A record above this size may be rejected by the topic. So the command waits for its acknowledgement before it sends later lines.
+/// Otherwise a line from the middle of the input could be missing in the topic.
 const LARGE_BYTES: usize = 1_000_000;
-/// With acks=0 the producer cannot learn that its batches are too large. So they have the Java producer's default size.
+/// The batch size with acks=0, which is the Java producer's default. Without responses, the producer could not learn that a larger
+/// batch was rejected.
 const UNANSWERED_BATCH_BYTES: usize = 16 << 10;
 const DRY_RUN_WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -204,7 +206,7 @@ pub fn run(mut flags: Produce) -> Exit {
 
 async fn dry_run(env: &OsEnv, flags: &Produce) -> CommandResult {
     let topic = Str::from(&flags.topic);
-    // The cluster only adds the topic's schema to the plan, so a dry run also works without it.
+    // A dry run needs the cluster only to show the topic's schema. So it waits briefly, and also works without a cluster.
     let brief = ClusterFlags {
         timeout: DRY_RUN_WAIT_MAX.min(flags.connection.timeout),
         ..flags.connection.clone()
@@ -234,7 +236,7 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
         compression: flags.compression,
         linger: flags.linger,
         delivery_timeout: flags.connection.time_limit(),
-        // The broker decides: it knows the topic's limit, and that applies after compression.
+        // Set no limit in the client. Only the broker knows the topic's limit, which applies after compression.
         request_bytes_max: usize::MAX,
         ..ProducerOptions::default()
     };

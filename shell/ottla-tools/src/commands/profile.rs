@@ -109,8 +109,8 @@ fn act(command: &ProfileCommand) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// The absolute path of a file that later commands can read too. Links stay, because mounted secrets are renewed
-/// through them.
+/// Returns the absolute path of a file, so that later commands can read it from any directory. Symbolic links are not resolved,
+/// because mounted secrets are renewed by changing a link.
 fn durable_path(file: &Path) -> CommandResult<PathBuf> {
     let fault = match file.metadata() {
         Ok(found) if found.is_file() => return Ok(std::path::absolute(file)?),

@@ -76,7 +76,7 @@ impl ProfileFile {
         let homeless =
             || Failure::Input("set HOME or XDG_CONFIG_HOME: profiles are kept there".to_owned());
         let path = path().ok_or_else(homeless)?;
-        // A link, as into a folder of dotfiles, must stay a link.
+        // If the file is a symbolic link, for example into a dotfiles repository, write to its target so that the link stays.
         let path = path.canonicalize().unwrap_or(path);
         let written = toml::to_string(self).map_err(io::Error::other).and_then(|text| {
             path.parent().map_or(Ok(()), |folder| OsDisk.create_dir_all(folder))?;

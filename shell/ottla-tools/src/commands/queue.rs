@@ -1,4 +1,7 @@
 //! `ottla queue`: topics as work queues, through share groups (KIP-932).
+//!
+//! A dead letter is the copy of, or a pointer to, a record that the group has given up. Brokers write it to a dead-letter topic. A
+//! redrive sends such records back to their original topic.
 
 use clap::Subcommand;
 use ottla_client::Admin;
@@ -70,7 +73,7 @@ pub fn run(command: &QueueCommand) -> Exit {
 /// The group's key that names the topic for its dead letters.
 const DEAD_LETTER_KEY: &str = "errors.deadletterqueue.topic.name";
 
-/// The settings that were made for this group.
+/// Returns the settings that are set explicitly for this group, without the defaults.
 async fn own_settings(admin: &Admin<OsEnv>, group: &Str) -> CommandResult<Vec<(Str, Str)>> {
     Ok(topic_overrides(admin.describe_configs(&Resource::Group(group.clone())).await?))
 }
@@ -89,7 +92,7 @@ fn setting(settings: &[(Str, Str)], name: &str) -> Option<Str> {
     found.map(|(_, value)| value.clone())
 }
 
-/// The consumer group whose offsets say which dead letters were sent back.
+/// The name of the consumer group whose committed offsets record which dead letters `ottla queue redrive` has sent back.
 fn redrive_group(group: &str) -> Str {
     Str::from(format!("{group}.redrive"))
 }

@@ -21,7 +21,7 @@ use super::Format;
 #[cfg(feature = "commands")]
 use super::decoding::DecodedPart;
 
-/// Most fields of a record, and most entries of its headers. Each takes more memory than its text.
+/// The maximum number of fields in a record, and of entries in its headers. Each item takes more memory than its JSON text.
 const ITEMS_MAX: usize = 1_000_000;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -129,8 +129,8 @@ pub(super) fn from_json(
     })
 }
 
-/// A field of a line that [`from_json`] leaves out, unless the line is the output of a consumer. Other lines may be
-/// values that happen to have a field `value`.
+/// Returns the name of a field in the line that [`from_json`] ignores, so that the user can be warned: the line may be meant as a
+/// value that happens to have a field `value`. A line with both a partition and an offset is a consumer's output, and gives `None`.
 #[cfg(feature = "commands")]
 pub(super) fn unused_field(line: &str, keep: KeptFields) -> Option<String> {
     let items: JsonItems<'_> = serde_json::from_str(line).ok()?;
@@ -144,12 +144,12 @@ pub(super) fn unused_field(line: &str, keep: KeptFields) -> Option<String> {
     names.into_iter().find(is_unused).filter(|_| !has_place)
 }
 
-/// Fields of a line that are kept.
+/// Says which optional fields of an input line are kept in the record, and in which form.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct KeptFields {
     pub(super) partition: bool,
     pub(super) timestamp: bool,
-    /// The key stays JSON for a schema, so a string keeps its quotes.
+    /// Whether the key is kept as JSON text, because a schema will encode it. A string then keeps its quotes.
     pub(super) key_json: bool,
     pub(super) value_json: bool,
 }
@@ -169,7 +169,8 @@ fn take_json(json: &RawValue) -> Option<Bytes> {
     (json.get() != "null").then(|| Bytes::copy_from_slice(json.get().as_bytes()))
 }
 
-/// A string gives its text. Users write `{"value": {...}}` to send JSON, which must keep every byte.
+/// Converts the JSON of a key or value to bytes. A string gives its content. Other JSON, as in `{"value": {...}}`, is kept byte for
+/// byte.
 fn take_bytes(name: &str, json: &RawValue) -> Result<Option<Bytes>, String> {
     Ok(Some(match json.get() {
         "null" => return Ok(None),
@@ -221,12 +222,14 @@ fn parsed<'a, T: Deserialize<'a>>(name: &str, json: &'a RawValue) -> Result<T, S
     serde_json::from_str(json.get()).map_err(|error| format!("{name}: {}", fault(&error)))
 }
 
-/// The parser sees one line, so its "line 1" would mislead. It also quotes its input, which may be long.
+/// Formats a JSON error for the user. It removes "line 1", because the parser sees only one line of the input, and it shortens the
+/// text, because the parser may quote a long input.
 fn fault(error: &serde_json::Error) -> String {
     format!("{:.200}", error.to_string().replace(" at line 1 column", " at column"))
 }
 
-/// The fields of an object, or without names the elements of an array: unparsed, in order, and with repetitions.
+/// The fields of a JSON object, or the elements of an array, which have no names. They are unparsed and in their original order,
+/// and duplicate names are kept.
 struct JsonItems<'a>(Vec<(Option<String>, &'a RawValue)>);
 
 impl<'a> Deserialize<'a> for JsonItems<'a> {

@@ -28,7 +28,7 @@ pub(super) struct RegistryFlags {
     pub(super) registry: Option<String>,
 }
 
-/// A schema as the registry answers with it. An answer by id has no subject, and one by version may have no guid.
+/// A schema as the registry returns it. A lookup by id returns no subject, and a lookup by version may return no guid.
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct FetchedSchema {
@@ -58,7 +58,8 @@ impl FetchedSchema {
         self.schema_type.as_deref().unwrap_or("AVRO")
     }
 
-    /// A reference is in the context of the schema, unless it names another.
+    /// Returns the references with their schema context. A reference is in the same context as this schema, unless it names
+    /// another.
     fn qualified_references(&self) -> impl DoubleEndedIterator<Item = NamedVersion> {
         let own = Subject::new(self.subject.as_deref().unwrap_or_default());
         let each = self.references.iter().cloned();
@@ -107,7 +108,7 @@ impl RegistryClient {
         }
     }
 
-    /// None means the latest version.
+    /// Fetches one version of a subject, or the latest version if none is given.
     pub(super) async fn version(
         &self,
         subject: &str,
@@ -124,7 +125,7 @@ impl RegistryClient {
             .and_then(|(subject, number)| Some((subject, Some(number.parse().ok()?))));
         let (subject, number) = numbered.unwrap_or((name, None));
         let mut found = self.version(subject, number).await?;
-        // The registry's name for it has the context.
+        // Prefer the subject name that the registry returned, because it includes the schema context.
         found.subject.get_or_insert_with(|| subject.to_owned());
         Ok(found)
     }
@@ -168,7 +169,7 @@ impl RegistryClient {
     }
 }
 
-/// A text as one part of a URL. Subjects hold slashes and colons.
+/// Percent-encodes a text for use as one segment of a URL. Subject names may contain slashes and colons.
 pub(super) fn escaped(text: &str) -> String {
     let escape = |byte: u8| match byte {
         _ if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) => char::from(byte).to_string(),

@@ -245,7 +245,7 @@ async fn add(
     }
 }
 
-/// Sets the level if one is given, and returns the one that holds.
+/// Sets the subject's compatibility level if one is given, and returns the level that is in force.
 async fn subject_level(
     registry: &RegistryClient,
     subject: &str,

@@ -14,10 +14,11 @@ mod links;
 #[cfg(feature = "commands")]
 pub use links::{ScriptsCommand, run};
 
-/// How the program ends, or the command line of `ottla` to go on with.
+/// The result of dispatching: `Break` with the exit code if a script has run, or `Continue` with the command line that `ottla`
+/// should parse next.
 pub type Dispatched = ControlFlow<ExitCode, Vec<OsString>>;
 
-/// A script that leads to other code. It gets the arguments after its name.
+/// The handler of a script that forwards to another command or script. It gets the arguments after the script's name.
 type NodeScript = fn(&[OsString]) -> Dispatched;
 
 /// The scripts that are not in `crate::scripts`.
@@ -51,7 +52,8 @@ const CLASSES: &[(&str, &str)] = &[
     ("TransactionsCommand", "kafka-transactions"),
 ];
 
-/// The scripts of `server_scripts`, which `main` asks first. That module relies on their order.
+/// The scripts that start and stop servers. The binary's module `server_scripts` handles them before this module is called, and
+/// relies on their order in this list.
 pub const SERVER_SCRIPTS: [&str; 4] =
     ["kafka-server-start", "kafka-server-stop", "zookeeper-server-start", "zookeeper-server-stop"];
 
@@ -69,7 +71,7 @@ pub fn dispatch(line: Vec<OsString>) -> Dispatched {
         if let Some(code) = run_client(name, arguments) {
             return ControlFlow::Break(code);
         }
-        // Otherwise a link with the name of a missing script would start a node.
+        // Reject an unknown `kafka-` name. Otherwise a link with the name of an unsupported script would start a node.
         if name.starts_with("kafka-") {
             output::eprint_line(&format!("error: Ottla has no {name}; see `ottla scripts list`"));
             return ControlFlow::Break(Exit::Failed.into());

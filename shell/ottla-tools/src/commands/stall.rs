@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::{CommandResult, Failure};
 use crate::output;
 
-/// The most partitions that a message lists.
+/// The maximum number of partitions that a message lists.
 const NAMED_MAX: usize = 5;
 const PAUSE: Duration = Duration::from_millis(500);
 const COORDINATOR_PAUSE: Duration = Duration::from_secs(2);
@@ -20,7 +20,7 @@ pub(super) struct StallWatch {
     client: Client<OsEnv>,
     limit: Duration,
     next_check: MonoTime,
-    /// The sum of all positions, and the last time at which it changed or nothing held the reader up.
+    /// The sum of the consumer's positions, and the last time at which that sum changed or the consumer was not stalled.
     progress: (i128, MonoTime),
     /// The last time at which all partitions had a leader that could read them. `None` once the user has been warned about such a
     /// partition.
@@ -81,7 +81,7 @@ impl StallWatch {
     }
 }
 
-/// Completes if the group has had no coordinator for the client's time limit. A member would wait for it without end.
+/// Completes if the group has had no coordinator for the client's time limit. A member would otherwise wait forever.
 pub(super) fn without_coordinator(
     client: &Client<OsEnv>,
     group: Option<&str>,
@@ -89,7 +89,7 @@ pub(super) fn without_coordinator(
     let (sender, receiver) = oneshot::channel();
     if let Some(group) = group.map(Str::copy_from) {
         let client = client.clone();
-        // A task of its own, because the reader may wait long for its output to be taken.
+        // The check runs in its own task, because the consumer's loop may be blocked for a long time on writing its output.
         drop(client.env().clone().spawn("coordinator watch", async move {
             while !sender.is_closed() {
                 client.env().sleep(COORDINATOR_PAUSE).await;

@@ -97,7 +97,7 @@ async fn measure(
     interval: Duration,
     boards: watch::Sender<Dashboard>,
 ) {
-    // The first rates need two readings, so the second comes early.
+    // Rates need two readings of the counters, so the second reading is taken after only one second.
     let mut pause = SECOND;
     loop {
         let mut taking = Box::pin(readings.take());

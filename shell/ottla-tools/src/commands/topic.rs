@@ -359,7 +359,7 @@ async fn alter(admin: &Admin<OsEnv>, flags: &Alter) -> CommandResult {
         let text = "nothing to change: add --partitions, --replicas, --config or --unset";
         return Err(Failure::Input(text.to_owned()));
     }
-    // Several steps must not end half done because of a mistake in the last one.
+    // Validate all changes with a dry run first, so that a mistake in a later step does not leave the command half done.
     if !flags.dry_run && (flags.names.len() > 1 || flags.replicas.is_some()) {
         for name in &flags.names {
             alter_one(admin, flags, &Str::from(name), &changes, true).await?;
@@ -398,7 +398,7 @@ async fn alter_one(
     Ok(())
 }
 
-/// Names the settings that a cluster of Ottla stores and does not use.
+/// Warns about settings that an Ottla cluster stores but does not use.
 pub(super) fn warn_of_idle_settings<'a>(
     resource: &Resource,
     settings: impl Iterator<Item = (&'a String, &'a String)>,

@@ -180,7 +180,7 @@ async fn abort(admin: &Admin<OsEnv>, flags: &AbortTransaction) -> CommandResult 
         return Ok(Exit::Done);
     }
     let id = Str::from(flags.id.as_deref().unwrap_or_default().to_owned());
-    // An unknown id is an error. Otherwise the request would create it.
+    // Describe the transaction first, so that an unknown id is an error. The request that aborts it would create that id.
     let described = admin.describe_transaction(&id).await?;
     if &*described.state != "Ongoing" {
         output::print(&format!("{} has no open transaction\n", output::escape_control(&id)));

@@ -20,7 +20,7 @@ pub(crate) const SCRIPT: ClientScript = ClientScript {
 };
 
 async fn main(call: &mut ScriptCall) -> ScriptOutcome {
-    // A health check wants its answer at once, also if the advertised address cannot be reached from here.
+    // Do not retry: a health check needs its result at once, even if the advertised address is unreachable from here.
     call.properties.set_default("default.api.timeout.ms", "0");
     print(call, &call.admin_of(&call.bootstrap()?)?).await
 }

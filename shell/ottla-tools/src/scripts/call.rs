@@ -1,4 +1,4 @@
-//! One run of a script: its flags, its output and its way to the cluster.
+//! One run of a script: its flags, its output and its connection to the cluster.
 
 use std::cell::OnceCell;
 use std::io::{self, Write};
@@ -26,7 +26,7 @@ pub(crate) struct ScriptCall {
     /// From `--command-config` and `--command-property`.
     pub(crate) properties: ScriptProperties,
     pub(crate) security: ReadSecurity,
-    /// The first failure of standard output. A script finishes its changes all the same.
+    /// The first error from writing to standard output. The script still finishes its changes to the cluster.
     pub(crate) output_error: OnceCell<io::Error>,
 }
 
@@ -132,7 +132,7 @@ impl ScriptCall {
         Ok(address)
     }
 
-    /// For the scripts in which `--broker-list` was the name of `--bootstrap-server`.
+    /// Accepts `--broker-list` as `--bootstrap-server`, with a warning, for the scripts that had this flag before Kafka 4.
     pub(crate) fn take_broker_list(&mut self) -> ScriptOutcome {
         if self.flags.has("broker-list") {
             note("warning: Kafka 4 has dropped --broker-list; it is taken as --bootstrap-server.");
@@ -154,7 +154,8 @@ fn host_and_port(address: &str) -> String {
     }
 }
 
-/// The broker of this machine. A health check in a container sees the variables that configure it.
+/// Returns the address of the broker on this machine. It is derived from the environment variables that configure the broker, which
+/// a health check in the same container can see.
 fn local_broker(variable: impl Fn(&str) -> Option<String>) -> String {
     let names = [
         "KAFKA_CFG_LISTENERS",

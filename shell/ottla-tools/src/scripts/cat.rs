@@ -83,7 +83,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     }
 }
 
-/// The ends of a key and of a record. The first is empty without `-K`.
+/// Returns the key delimiter and the record delimiter. The key delimiter is empty without `-K`.
 fn delimiters(flags: &ScriptFlags) -> ScriptOutcome<(Vec<u8>, Vec<u8>)> {
     Ok((
         template::unescaped(flags.text("K")?.unwrap_or(""))?,

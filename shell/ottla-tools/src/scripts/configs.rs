@@ -113,7 +113,8 @@ async fn alter(call: &ScriptCall, entities: &[ChosenEntity<'_>]) -> ScriptOutcom
     Ok(())
 }
 
-/// At least one entity. The first name or default belongs to the first type, and the second to the second.
+/// Returns the entities that the flags name, at least one. The first `--entity-name` or `--entity-default` belongs to the first
+/// `--entity-type`, and the second to the second.
 fn entities(flags: &ScriptFlags) -> ScriptOutcome<Vec<ChosenEntity<'_>>> {
     let known =
         |word: &str| KINDS.into_iter().find(|kind| *kind == word.strip_suffix('s').unwrap_or(word));
@@ -137,7 +138,7 @@ fn entities(flags: &ScriptFlags) -> ScriptOutcome<Vec<ChosenEntity<'_>>> {
     {
         return usage("Name one --entity-type, or users and clients, each with at most one name");
     }
-    // An unset variable of a shell must not change the default of the whole cluster.
+    // Reject an empty name, as from an unset shell variable, because it would change the default of the whole cluster.
     if choices.contains(&EntityChoice::Named("")) {
         return usage("The name of an entity is empty; use --entity-default for the default");
     }

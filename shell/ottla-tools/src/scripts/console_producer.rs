@@ -109,7 +109,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
 /// How a line is split into a record: headers, then the key, then the value.
 struct LineFormat {
     topic: Str,
-    /// The ends of the headers and of the key, if lines have them.
+    /// The delimiters that follow the headers and the key in a line. Each is `None` if lines do not have that part.
     headers_end: Option<Vec<u8>>,
     key_end: Option<Vec<u8>>,
     between_headers: SeparatorPattern,
@@ -142,7 +142,7 @@ impl LineFormat {
         })
     }
 
-    /// The error names the part that the line lacks.
+    /// Parses a line into a record. The error names the part that the line lacks.
     fn record(&self, mut line: &[u8]) -> Result<ProducerRecord, &'static str> {
         let nullable = |bytes: &[u8]| {
             (self.null.as_deref() != Some(bytes)).then(|| Bytes::copy_from_slice(bytes))

@@ -87,7 +87,8 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     flags.excludes("dry-run", &["execute", "delete", "delete-offsets"])?;
     flags.only_with(&["delete-offsets"], "topic")?;
     match act(call, action).await {
-        // Kafka's script exits with 0 here, and scripts with `set -e` delete groups that may not exist.
+        // Exit with 0, as Kafka's script does. Shell scripts with `set -e` rely on that when they delete a group that may not
+        // exist.
         Err(error) if error.is_failure() => {
             say!(call, "\nError: Executing consumer group command failed due to {error}");
             Ok(())

@@ -60,7 +60,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
         if call.flags.has("from-latest") { "latest" } else { "earliest" },
     );
     if !call.flags.has("group") {
-        // As in Kafka. The file may be that of an application, whose offsets a measurement must not move.
+        // Use a random group id, as Kafka does. The properties file may belong to an application, whose offsets must not be moved.
         call.properties
             .set("group.id", &format!("perf-consumer-{}", call.env.random_u64() % 100_000));
     }
@@ -91,7 +91,7 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
     let measured = async {
         let (mut now, mut reported) = (first, first);
         while now.records < count {
-            // Short polls find the moment at which the member has joined.
+            // Poll briefly while the member is joining, so that the time of the join is measured precisely.
             let is_joining = reader.following.consumer.assignment().next().is_none();
             let Some(records) =
                 reader.next(Duration::from_millis(if is_joining { 1 } else { 100 })).await?

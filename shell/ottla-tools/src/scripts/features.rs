@@ -47,7 +47,7 @@ feature-dependencies: Print the levels that a level needs.
 const METADATA: &str = "metadata.version";
 const ELIGIBLE: &str = "eligible.leader.replicas.version";
 
-/// Kafka's features, each with the metadata.version from which its levels 1, 2, … are the default.
+/// Kafka's features. The list after each name has the `metadata.version` from which feature level 1, 2 and so on is the default.
 const FEATURES: [(&str, &[i16]); 6] = [
     ("kraft.version", &[21]),
     ("transaction.version", &[24, 24]),
@@ -183,7 +183,7 @@ fn defaults<'a>(metadata: i16) -> impl Iterator<Item = (&'a str, i16)> {
         .map(move |(name, since)| (name, since.partition_point(|from| *from <= metadata) as i16))
 }
 
-/// `4.1` and `4.1.2` mean the last level of that release.
+/// Returns the `metadata.version` level of a release. `4.1` and `4.1.2` both mean the highest level of release 4.1.
 fn level_of(release: &str) -> ScriptOutcome<i16> {
     let short = joined(release.split('.').take(2), ".");
     let name = METADATA_VERSIONS

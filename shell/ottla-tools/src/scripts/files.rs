@@ -46,7 +46,7 @@ fn unreadable<T>(path: &str, error: &std::io::Error) -> ScriptOutcome<T> {
 
 /// The entries of a JSON file of the form `{"version": 1, "LIST": [...]}`.
 pub(crate) fn entries(path: &str, list: &str) -> ScriptOutcome<Vec<Value>> {
-    // Kafka takes a comma after the document, as one that was copied out of a list has it.
+    // Kafka accepts a comma after the JSON document, which is left over if the document was copied out of a list.
     let document: Value = serde_json::from_str(text(path)?.trim_end().trim_end_matches(','))
         .map_err(|error| format!("{path} is not valid JSON: {error}"))?;
     if let Some(version) = document.get("version").filter(|version| **version != 1) {

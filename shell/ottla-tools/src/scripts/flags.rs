@@ -26,11 +26,11 @@ pub(crate) struct ScriptFlags {
 /// The library that parses the flags in Kafka's version of the script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FlagSyntax {
-    /// One dash is as good as two, and stray words are ignored.
+    /// The syntax of jopt-simple: a flag may have one dash or two, and words that belong to no flag are ignored.
     Jopt,
-    /// A flag may be cut short. The script takes this many arguments without a flag.
+    /// The syntax of argparse4j: a flag may be abbreviated. `words` is the number of positional arguments that the script takes.
     Argparse { words: usize, help_code: u8 },
-    /// Letters, which may share a dash.
+    /// The syntax of getopt: flags are single letters, and several of them may follow one dash.
     Getopt,
 }
 
@@ -115,7 +115,7 @@ impl ScriptFlags {
 
     pub(crate) fn text(&self, name: &str) -> ScriptOutcome<Option<&str>> {
         match self.all(name)[..] {
-            // With getopt, whose flags are letters, the last value counts.
+            // A repeated flag is an error, except for the single-letter flags of getopt, where the last value counts.
             [_, _, ..] if name.len() > 1 => fail(format!(
                 "Found multiple arguments for option {name}, but you asked for only one"
             )),

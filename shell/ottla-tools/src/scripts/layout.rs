@@ -60,7 +60,7 @@ pub(crate) fn longest(rows: &[Vec<String>], column: usize) -> usize {
     rows.iter().map(|row| escape_control(&row[column]).chars().count()).max().unwrap_or(0)
 }
 
-/// A name that a client chose. It is escaped on a terminal; other programs get it exactly, as from Kafka's tools.
+/// Escapes a name that a client chose, if the output is a terminal. Other programs get the name unchanged, as from Kafka's tools.
 pub(crate) fn escape_control(text: &str) -> String {
     if *output::IS_TERMINAL { output::escape_control(text).into_owned() } else { text.to_owned() }
 }

@@ -79,7 +79,7 @@ async fn main(call: &ScriptCall) -> ScriptOutcome {
     }
 }
 
-/// Unlike the client's admin, this tells which elections were not needed.
+/// Runs the elections. Unlike the method of the admin client, this also reports the partitions that needed no election.
 async fn elect(
     admin: &OsAdmin,
     is_unclean: bool,

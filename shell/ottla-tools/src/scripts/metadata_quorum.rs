@@ -214,7 +214,7 @@ async fn remove(call: &ScriptCall) -> ScriptOutcome {
     call.connect().await?.remove_voter(id, directory).await?;
     say!(call, "Removed KRaft controller {id} with directory id {directory}");
     if flags.has("unregister") {
-        // The removed voter may have been the active controller.
+        // Connect again, because the removed voter may have been the active controller.
         unregister_controller(&call.connect().await?, id).await?;
         say!(call, "Unregistered KRaft controller {id}");
     }

@@ -133,7 +133,7 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
     Ok(())
 }
 
-/// Makes the record with a number.
+/// Returns a function that builds the record with a given sequence number.
 fn records(call: &ScriptCall) -> ScriptOutcome<impl Fn(u64) -> ProducerRecord> {
     let flags = &call.flags;
     let (topic, seed) = (
@@ -185,7 +185,7 @@ fn records(call: &ScriptCall) -> ScriptOutcome<impl Fn(u64) -> ProducerRecord> {
     })
 }
 
-/// At least one value.
+/// Reads the record values from `--payload-file`. The result has at least one value.
 fn payloads(call: &ScriptCall) -> ScriptOutcome<Vec<Bytes>> {
     let path: String = call.flags.needed("payload-file")?;
     say!(call, "Reading payloads from: {}", std::path::absolute(&path)?.display());

@@ -65,7 +65,7 @@ impl ScriptProperties {
         self.0.get(key).map(|value| value.trim())
     }
 
-    /// The value as it was written: a separator may be a space.
+    /// Returns the value without trimming it, because a separator may be a space.
     pub(crate) fn exact<'a>(&'a self, key: &str, default: &'a str) -> &'a [u8] {
         self.0.get(key).map_or(default, String::as_str).as_bytes()
     }
@@ -81,7 +81,7 @@ impl ScriptProperties {
     }
 
     pub(crate) fn duration(&self, key: &str, default: Duration) -> ScriptOutcome<Duration> {
-        // Java's users write Long.MAX_VALUE for "for ever", which no clock can add.
+        // Users of the Java client write Long.MAX_VALUE for "forever". Cap the value, because adding it to a time would overflow.
         let ms = self.number(key, default.as_millis() as u64)?;
         Ok(Duration::from_millis(ms.min(i32::MAX as u64)))
     }

@@ -55,7 +55,7 @@ impl ReadScope {
 }
 
 impl<'a> ScriptReader<'a> {
-    /// Joins a group only if `group.id` is set, and the scope is not one of partitions.
+    /// Creates the consumer. It joins a group only if `group.id` is set and the script does not read explicitly chosen partitions.
     pub(crate) fn open(
         call: &'a ScriptCall,
         admin: &'a OsAdmin,
@@ -105,7 +105,7 @@ impl<'a> ScriptReader<'a> {
         Ok(Some(records))
     }
 
-    /// Keeps records that were not written from being committed.
+    /// Seeks back to these records, which were not written to the output, so that their offsets are not committed.
     pub(crate) fn seek_back(&mut self, records: &[ConsumedRecord]) -> ScriptOutcome {
         for record in records.iter().rev() {
             self.following

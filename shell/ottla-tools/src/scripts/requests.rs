@@ -29,7 +29,7 @@ pub(crate) const BROKER: i8 = 4;
 /// Time that a broker gets for a change.
 pub(crate) const TIMEOUT_MS: i32 = 30_000;
 
-/// Sends a request with retries. `errors` picks the codes and messages from the answer, and the first error counts.
+/// Sends a request with retries. `errors` extracts the error codes and messages from the response, and the first error counts.
 pub(crate) async fn ask<R: Request>(
     admin: &OsAdmin,
     target: Target,
@@ -112,9 +112,9 @@ pub(crate) async fn existing(
 
 /// A regular expression for whole names of topics.
 pub(crate) enum TopicPattern {
-    /// As Kafka's scripts read it.
+    /// A pattern in Java's syntax, as Kafka's scripts read it.
     Java(Box<JavaPattern>),
-    /// For kcat, whose classes such as `[[:digit:]]` mean something else in Java.
+    /// A pattern in RE2 syntax, for kcat. Its character classes such as `[[:digit:]]` mean something else in Java.
     Re2(NamePattern),
 }
 

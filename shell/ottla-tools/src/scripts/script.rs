@@ -96,7 +96,7 @@ impl ClientScript {
     }
 }
 
-/// Scripts choose their flags by this version, so it is Kafka's and not Ottla's.
+/// The version that the tools report. It is Kafka's and not Ottla's, because users' shell scripts choose their flags by it.
 const KAFKA_VERSION: &str = "4.4.0";
 
 const GENERAL: &str = "

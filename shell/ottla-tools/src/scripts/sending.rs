@@ -130,5 +130,5 @@ pub(crate) fn split_once<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [
     Some((&bytes[..at], &bytes[at + separator.len()..]))
 }
 
-/// Most records whose result is not known yet.
+/// The maximum number of sent records whose result is not known yet.
 const UNSETTLED_MAX: usize = 200_000;

@@ -205,7 +205,7 @@ fn state(admin: &OsAdmin, group: &ShareGroupDescription, is_verbose: bool) -> St
 }
 
 async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> ScriptOutcome {
-    // The request would delete a group of any type.
+    // Check first that each group is a share group, because DeleteGroups would delete a group of any type.
     let listed = admin.list_share_groups().await?;
     let (mut deleted, mut failures) = (Vec::new(), Vec::new());
     for group in groups {
@@ -267,7 +267,7 @@ async fn reset_offsets(call: &ScriptCall, admin: &OsAdmin, group: &Str) -> Scrip
         Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => return Err(error.into()),
         _ => {}
     }
-    // One metadata request loads the leaders for the plan.
+    // Fetch the metadata of all topics once, so that the partition leaders are known when the new offsets are looked up.
     admin.list_topics().await?;
     let before = admin.share_group_offsets(group).await?;
     let offsets = reset::plan(call, admin, group, &goal, Some(&before)).await?;

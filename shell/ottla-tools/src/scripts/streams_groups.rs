@@ -187,7 +187,7 @@ async fn reset_offsets(
     groups: &BTreeSet<Str>,
 ) -> ScriptOutcome {
     let goal = reset::goal(call)?;
-    // One metadata request loads the leaders for all plans.
+    // Fetch the metadata of all topics once, so that the partition leaders are known when each group's new offsets are looked up.
     admin.list_topics().await?;
     // All groups are planned first, so that a mistake in the flags changes none of them.
     let mut plans = Vec::new();

@@ -172,7 +172,7 @@ fn assignments(flags: &ScriptFlags) -> ScriptOutcome<Vec<Vec<i32>>> {
 async fn extend(flags: &ScriptFlags, admin: &OsAdmin, topics: &[Topic]) -> ScriptOutcome {
     let (count, assignments) = (flags.needed("partitions")?, assignments(flags)?);
     let topics = topics.iter().map(|topic| {
-        // The flag also lists the partitions that exist.
+        // `--replica-assignment` also lists the existing partitions, so skip those.
         let added = assignments.iter().skip(topic.partitions.len()).cloned();
         let added =
             added.map(|broker_ids| CreatePartitionsAssignment { broker_ids, ..Default::default() });

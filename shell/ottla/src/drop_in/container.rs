@@ -10,14 +10,15 @@ use ottla_env::Disk;
 use ottla_env::os::{self, OsDisk};
 use ottla_log::kafka_dir::META_PROPERTIES;
 
-/// The image sets this variable.
+/// The environment variable that Ottla's container image sets, by which a node knows that it runs in the image.
 pub(crate) const VARIABLE: &str = "OTTLA_IMAGE";
-/// The data directories of the other images. Ours comes last, because the container engine always mounts a volume there.
+/// The data directories of the Kafka images. Ottla's own comes last, because the container engine always mounts a volume there.
 const DATA_DIRS: [&str; 4] =
     ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/var/lib/kafka/data"];
 /// Connections from the host of Docker Desktop may come from this address instead of the gateway's.
 const DOCKER_DESKTOP: &str = "192.168.65.1";
-/// Bitnami's packaged file sets these to 1. With Kafka's defaults, its clusters of two would have no groups.
+/// The keys that Bitnami's default server.properties sets to 1. With Kafka's defaults, a cluster of two brokers could not create
+/// its internal topics.
 const BITNAMI_ONES: [&str; 3] = [
     "offsets.topic.replication.factor",
     "transaction.state.log.replication.factor",
@@ -50,7 +51,7 @@ pub(crate) fn complete(settings: &mut Vec<Setting>) -> Result<Vec<String>, Strin
         defaults.extend(BITNAMI_ONES.map(|key| (key, "1".to_owned())));
     }
     let mut warnings = Vec::new();
-    // In Kubernetes the gateway's address also stands for other pods.
+    // Skip this in Kubernetes, where connections from other pods may also come from the gateway's address.
     if std::env::var_os("KUBERNETES_SERVICE_HOST").is_none() {
         match os::default_gateways() {
             Ok(found) => {
@@ -108,14 +109,15 @@ fn variable(setting: &Setting) -> Option<&str> {
     }
 }
 
-/// An empty value of these keys turns something off, or is a password.
+/// Whether an empty value is meaningful for this setting: it turns something off, or it is an empty password.
 fn may_be_empty(setting: &Setting) -> bool {
     ["ssl.", "sasl.", "ottla.gateway.", "cleanup.policy"]
         .iter()
         .any(|part| setting.key.contains(part))
 }
 
-/// The packaged files of the other images have a listener CONTROLLER at port 9093, and compose files rely on it.
+/// Returns the default listener settings. The other images come with a listener CONTROLLER on port 9093, and compose files rely on
+/// it.
 fn listener_defaults(given: &Layers) -> Vec<(&'static str, String)> {
     let words = |key| list::elements(given.set_value(key).unwrap_or_default());
     let roles = words("process.roles");
@@ -135,7 +137,7 @@ fn listener_defaults(given: &Layers) -> Vec<(&'static str, String)> {
     defaults
 }
 
-/// The first of the known folders that has data, or else the first on a volume.
+/// Chooses the data directory: the first of `DATA_DIRS` that has data, or else the first that is on a mounted volume.
 fn volume() -> io::Result<&'static str> {
     for folder in DATA_DIRS {
         let path = Path::new(folder).join(META_PROPERTIES);
@@ -148,7 +150,7 @@ fn volume() -> io::Result<&'static str> {
         }
     }
     let mut mounts = os::mount_points()?;
-    // With a read-only root, /tmp is often in memory.
+    // A mount at /tmp does not count as a volume, because it is often a tmpfs if the root file system is read-only.
     mounts.retain(|mount| mount != Path::new("/") && mount != Path::new("/tmp"));
     let is_mounted =
         |folder: &&str| mounts.iter().any(|mount| Path::new(folder).starts_with(mount));
@@ -156,7 +158,7 @@ fn volume() -> io::Result<&'static str> {
     Ok(DATA_DIRS.into_iter().find(is_mounted).unwrap_or(ours))
 }
 
-/// The authorizers of ZooKeeper mode have the same rules as Kafka's standard one.
+/// Replaces the authorizer classes of ZooKeeper mode by Kafka's `StandardAuthorizer`, which applies the same rules.
 fn replace_old_authorizer(settings: &mut [Setting]) -> Option<String> {
     let old =
         ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
@@ -173,8 +175,8 @@ fn replace_old_authorizer(settings: &mut [Setting]) -> Option<String> {
     ))
 }
 
-/// The other images use `CLUSTER_ID` only to format, and start scripts make a new one each time. Controllers still
-/// reject a node with another cluster's data.
+/// Lets the cluster id in the data directory win over `CLUSTER_ID`. The other images use that variable only to format, and start
+/// scripts often generate a new id at each start. Controllers still reject a node with another cluster's data.
 fn keep_stored_cluster_id(settings: &mut Vec<Setting>) -> Option<String> {
     const KEY: &str = "ottla.cluster.id";
     let given = Layers::new(settings.clone());

@@ -1,5 +1,5 @@
-//! Turns users and stores, as the start scripts of Kafka's container images take them, into settings. A flag or a
-//! variable that sets one of these keys directly wins.
+//! Translates the variables for SASL users, keystores and truststores that Kafka's container images take into settings. If a flag
+//! or a variable sets one of these keys directly, that value wins.
 
 use std::cell::RefCell;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -73,7 +73,8 @@ struct ContainerLogins<'a, D> {
 }
 
 impl<'a, D: Disk> ContainerLogins<'a, D> {
-    /// Start scripts treat an empty variable as not set. The last value is that of a `*_FILE` variable, and wins.
+    /// Returns the value of a variable. An empty one counts as not set, as in the images' start scripts. If a name occurs twice,
+    /// the last value wins, which is the one from its `*_FILE` variable.
     fn variable(&self, name: &str) -> Option<&'a str> {
         let (_, value) = self.variables.iter().rfind(|(one, _)| one == name)?;
         Some(value.as_str()).filter(|value| !value.is_empty())

@@ -112,7 +112,7 @@ impl StandaloneSettings {
                 "no broker in {servers} speaks {protocol}; set {PREFIX}KAFKASTORE_SECURITY_PROTOCOL"
             ));
         }
-        // The registry retries by itself, and reports the cause.
+        // Use a short timeout, because the registry retries by itself and logs the cause of each failure.
         let client_id = "ottla-schema-registry".to_owned();
         let api_timeout = Duration::from_secs(2);
         Ok(ClientOptions { bootstrap, client_id, api_timeout, ..ClientOptions::default() })

@@ -36,7 +36,8 @@ pub(crate) fn run() -> Option<Exit> {
     }))
 }
 
-/// The script and its arguments. The name is the program's, or the first argument as `-daemon` passes it.
+/// Returns the script's name and its arguments. The name is that of the program, or the first argument if `-daemon` has started
+/// this process.
 fn called(words: &[String]) -> Option<(&'static str, &[String])> {
     let program = Path::new(words.first()?).file_name()?.to_str()?;
     let known =

@@ -8,7 +8,7 @@ use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
-/// The longest prefix of a module's path decides its logger.
+/// Each logger with the module prefixes that it covers. A module belongs to the logger with the longest matching prefix.
 #[rustfmt::skip]
 const LOGGERS: [(&str, &[&str]); 13] = [
     ("root", &[""]),
@@ -51,12 +51,13 @@ impl LogLevels {
         Self { initial, changed: Mutex::default(), filter }
     }
 
-    /// A later directive replaces an earlier one for the same modules.
+    /// Builds the filter directives: the initial filter, then the changed levels. A later directive overrides an earlier one for
+    /// the same modules.
     fn directives(&self, changed: &ChangedLevels) -> String {
         let mut all = vec![self.initial.trim_end_matches(',').to_owned()];
         for (name, prefixes) in LOGGERS {
             let Some(&level) = changed.get(name) else { continue };
-            // The errors that stop a node have no level of their own, and must stay visible.
+            // `tracing` has no FATAL level. Use ERROR, so that the errors that stop a node stay visible.
             let level = if level == "FATAL" { "ERROR" } else { level };
             all.extend(prefixes.iter().map(|prefix| match *prefix {
                 "" => level.to_owned(),

@@ -1,4 +1,4 @@
-//! Completes the names of topics and groups, from the cluster that the line names.
+//! Completes the names of topics and groups in the shell, by asking the cluster that the typed command line names.
 
 use clap::Command;
 use clap_complete::{ArgValueCandidates, CompletionCandidate};
@@ -27,7 +27,7 @@ fn candidates(names: LiveNames) -> Vec<CompletionCandidate> {
         profile: typed(&["--profile"]),
         ..ClusterFlags::default()
     };
-    // Anybody can name a group, and bash inserts a completion without quoting it.
+    // Offer only names with harmless characters, because any client can choose a group's name and bash inserts it without quoting.
     let is_plain = |name: &String| name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
     let candidate = |name: String| CompletionCandidate::new(&name).hide(name.starts_with("__"));
     names.ask(&cluster).into_iter().filter(is_plain).map(candidate).collect()

@@ -1,4 +1,5 @@
-//! `ottla storage aside`: lists, reads, restores and deletes logs that were moved to `-stray` folders.
+//! `ottla storage aside`: lists, reads, restores and deletes logs that were set aside. A node sets a log aside by moving it to a
+//! directory whose name ends in `-stray`, so that an operator can still recover its records.
 
 use std::io::{BufWriter, Write};
 use std::path::Path;

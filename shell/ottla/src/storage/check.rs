@@ -1,4 +1,5 @@
-//! `ottla storage check` and `ottla storage accept`.
+//! `ottla storage check` reports missing or damaged data in a node's data directories. With `ottla storage accept`, the operator
+//! accepts such a loss.
 
 use std::fmt::Write;
 use std::io::{IsTerminal, Write as _};
@@ -56,7 +57,7 @@ pub(super) fn check(config: &BrokerConfig) -> Exit {
     exit
 }
 
-/// Shows a bar while it reads, if standard error is a terminal.
+/// Verifies the checksums in a data directory. It shows a progress bar if standard error is a terminal.
 fn read_checksums(root: &Path) -> Result<Vec<DamagedBytes>, String> {
     let is_watched = std::io::stderr().is_terminal();
     let mut shown = None;

@@ -18,7 +18,8 @@ pub(super) fn release(asked: &str) -> Result<(&'static str, i16), String> {
     })
 }
 
-/// A record for each feature that is on. `is_dynamic`: the log names the voters, and not the configuration.
+/// Returns a metadata record for each feature that is enabled. `is_dynamic` says that the voters are stored in the metadata log
+/// (KIP-853), and not in the configuration.
 pub(super) fn records(
     metadata_version: i16,
     asked: &[String],

@@ -16,7 +16,7 @@ use ottla_tools::output;
 
 use super::{StorageSources, features, scram};
 
-/// `metadata.version` 3.5-IV2.
+/// The first `metadata.version` level that supports SCRAM, which is 3.5-IV2.
 const SCRAM_SINCE: i16 = 11;
 
 #[derive(Debug, Args)]
@@ -212,7 +212,7 @@ fn parse_voters(list: &str) -> Result<Vec<(VoterAddress, Uuid)>, String> {
     Ok(voters)
 }
 
-/// The id that the voters expect of this node's metadata directory.
+/// Returns the directory id that the initial voter set has for this node's metadata directory.
 fn own_directory(voters: &FirstVoters, node_id: i32) -> Option<Uuid> {
     match voters {
         FirstVoters::Elsewhere => None,

@@ -10,7 +10,7 @@ use ottla_tools::output;
 
 use crate::logging;
 
-/// Open segment files during a recovery: well below the usual limit of a process.
+/// The maximum number of open segment files during recovery. It is well below the usual file descriptor limit.
 const HANDLES_MAX: usize = 512;
 
 pub(super) async fn export(env: &OsEnv, config: &BrokerConfig) -> Result<(), String> {

@@ -30,7 +30,8 @@ pub(super) async fn save(env: &OsEnv, flags: &MetadataFile) -> Result<(), String
     let _limit = os::raise_file_limit();
     let saved = save_metadata(env, &flags.sources.load()?).await?;
     let file = flags.file.display();
-    // An existing file may be a newer copy. The metadata has credentials, so only the owner may read it.
+    // Never overwrite a file, because it may be a newer copy. The metadata contains credentials, so only the owner may read the
+    // file.
     let written = saved
         .encode(env.wall_ms())
         .and_then(|bytes| OsDisk.create_private_file(&flags.file, &bytes));

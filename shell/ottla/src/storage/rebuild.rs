@@ -1,5 +1,5 @@
-//! `ottla storage rebuild`: makes the metadata of a cluster of one from the folders of a broker that ran with
-//! ZooKeeper. An interrupted run can be repeated, because the first directory gets its new identity last.
+//! `ottla storage rebuild`: creates the metadata of a single-node cluster from the partition directories of a broker that ran with
+//! ZooKeeper. An interrupted run can be repeated, because the first data directory gets its new identity last.
 
 use ottla_broker::storage::write_rebuilt_snapshot;
 use ottla_config::BrokerConfig;
@@ -20,13 +20,14 @@ use crate::logging;
 /// The end offset of the snapshot. A snapshot at offset 0 would be a bootstrap checkpoint, which only holds a controller's first
 /// records.
 const METADATA_START: i64 = 1;
-/// Far above all ids from ZooKeeper, which counts from 0. A repeated id could make new records look like retries.
+/// The next producer id of the rebuilt cluster. It is far above all ids from ZooKeeper, which counts from 0, because a reused id
+/// could make new records look like duplicates.
 const NEXT_PRODUCER_ID: i64 = 1 << 48;
 /// The leader epoch is raised by this much. Clients may know epochs that no record has, and would ignore a leader with an older
 /// one.
 const EPOCHS_SKIPPED: i32 = 1000;
 const COORDINATOR_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
-/// Kafka's resource type.
+/// The config resource type of a topic.
 const TOPIC_RESOURCE: i8 = 2;
 
 pub(super) fn run(env: &OsEnv, config: &BrokerConfig) -> Result<(), String> {
@@ -39,7 +40,7 @@ pub(super) fn run(env: &OsEnv, config: &BrokerConfig) -> Result<(), String> {
         ZooKeeperBroker::read(env.disk(), &paths).map_err(|error| error.to_string())?;
     let directories: Vec<Uuid> = paths.iter().map(|_| random_id(env)).collect();
     let (_, level) = features::release(&config.ottla.metadata_version)?;
-    // This feature needs a setting that only a controller adds.
+    // Turn eligible leader replicas off, because that feature needs a setting that only a running controller adds.
     let mut records = features::records(level, &[format!("{ELIGIBLE_LEADER_REPLICAS}=0")], false)?;
     let ids = ProducerIdsRecord {
         broker_id: node_id,

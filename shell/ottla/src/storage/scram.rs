@@ -14,7 +14,7 @@ use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism};
 const SHAPE: &str = "--add-scram expects SCRAM-SHA-256=[name=NAME,password=PASSWORD] or SCRAM-SHA-512=[...]; other keys \
                      are iterations, salt and saltedpassword, and no value may have a comma";
 const KEYS: [&str; 5] = ["name", "password", "iterations", "salt", "saltedpassword"];
-/// The controller allows the same range.
+/// The allowed numbers of SCRAM iterations. The controller allows the same range.
 const ITERATIONS_ALLOWED: RangeInclusive<u32> = ITERATIONS..=16384;
 
 /// The record for one argument. `random_salt` is used if it has no salt.

@@ -34,7 +34,7 @@ impl<'a> Cluster<'a> {
     fn create(folder: &'a Folder, nodes: &str) -> Self {
         let cluster = Cluster::start(folder, &["--nodes", nodes, "--port", &reserve_ports()]);
         cluster.wait_until_healthy();
-        // On a busy machine a follower would leave the ISR at times, and the checks compare it.
+        // Allow a long delay. On a busy machine a follower would otherwise drop out of the ISR, which the checks compare.
         cluster.out(&["config", "set", "ottla.replica.delay.max.ms=10000"]);
         cluster
     }
@@ -81,7 +81,8 @@ impl<'a> Cluster<'a> {
         self.until_ended(words, |ended| ended.out.contains(expected)).out
     }
 
-    /// Repeats a command until it ends as expected. A report on the cluster leaves out a node that is a second late.
+    /// Repeats a command until it ends as expected. One try is not enough, because a cluster report omits a node that responds a
+    /// second late.
     #[track_caller]
     fn until_ended(&self, words: &[&str], is_expected: impl Fn(&Ended) -> bool) -> Ended {
         let deadline = Instant::now() + WAIT_MAX;
@@ -94,7 +95,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Nearly full disks do not count: they depend on the machine.
+    /// Waits until the cluster is healthy. Nearly full disks are ignored, because they depend on the machine.
     #[track_caller]
     fn wait_until_healthy(&self) {
         self.until_ended(&["cluster", "health", "-o", "json"], |ended| {
@@ -131,8 +132,8 @@ impl Drop for Cluster<'_> {
     }
 }
 
-/// A first port for up to three nodes. With `--port 0` the system may give their ports to another program before the nodes
-/// listen, or while they are stopped. These ports are below the system's range, and below those of the harness.
+/// Reserves ports for up to three nodes, and returns the first. With `--port 0`, the system could give a node's port to another
+/// program while the node is not listening. These ports are below the system's ephemeral range, and below those of the harness.
 fn reserve_ports() -> String {
     // With this step, the ports for clients, controllers (+100) and HTTP (+312) of two clusters never meet.
     let firsts = (16_000..19_600_u16).step_by(16);
@@ -249,8 +250,8 @@ fn a_node_that_lists_no_voter_does_not_start_alone() {
     refused("c/node-2", "node.id=2");
 }
 
-/// Goal: the next command finishes the moves of an interrupted one, and removes only its own limit. Method: SIGINT during a copy
-/// that would take hours.
+/// Goal: the next command finishes the moves of an interrupted one, and removes only its own throttle. Method: SIGINT during a
+/// reassignment that would take hours.
 #[test]
 fn an_interrupted_decommission_is_finished_by_the_next_one() {
     let folder = Folder::new();
@@ -332,7 +333,7 @@ fn a_node_joins_takes_its_share_and_leaves() {
 
     let left = cluster.out(&["cluster", "decommission", "4"]);
     assert!(left.contains("is empty and takes no new replicas"), "{left}");
-    // It stays empty until it is recommissioned, even if topics are created.
+    // The decommissioned node gets no replicas until it is recommissioned, even if topics are created.
     assert_eq!(cluster.out(&["cluster", "rebalance", "--dry-run"]), "nothing to move\n");
     cluster.out(&["topic", "create", "late", "-p", "12"]);
     cluster.until_ended(&["cluster", "status"], |ended| {

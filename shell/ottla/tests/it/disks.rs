@@ -29,7 +29,7 @@ fn produce(folder: &Folder, node: &Node, topic: &str, value: &str) {
     shell(folder, &format!("echo {value} | '{binary}' produce {topic} -b {address}"));
 }
 
-/// A stopped node in `a,b`. Its topic `one` is in `b`, and `two` is in `a`.
+/// Prepares a stopped node with the log directories `a` and `b`. Its topic `one` is in `b`, and its topic `two` is in `a`.
 fn two_disks() -> Folder {
     let folder = Folder::new();
     let node = Node::start(&mut server(&folder, "a,b", &[]));

@@ -120,7 +120,7 @@ fn only_a_configured_address_must_be_free() {
             finish(ottla(&folder).args(&ON_FREE_PORTS[..2]).env("OTTLA_HTTP_LISTEN", address));
         assert!(ended.code == Some(1) && ended.err.contains("ottla.http.listen"), "{ended:?}");
     }
-    // At most one of them gets the default port.
+    // At most one of the two nodes gets the default HTTP port, and both must still start.
     let both = [&folder, &other].map(|folder| Node::start(ottla(folder).args(&ON_FREE_PORTS[..2])));
     assert_eq!(both.each_ref().map(|node| node.api_versions()[7]), [7, 7]);
 }

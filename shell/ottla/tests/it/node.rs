@@ -44,8 +44,8 @@ impl Drop for Folder {
     }
 }
 
-/// The binary, without environment variables. `env` makes it heed all signals: `nohup` and shells in the background start
-/// the tests with some ignored.
+/// Returns a command for the binary, without environment variables. `env` resets the signal handlers, because `nohup` and
+/// background shells start the tests with some signals ignored.
 pub(crate) fn ottla(folder: &Folder) -> Command {
     let mut command = Command::new("/usr/bin/env");
     command.args(["--default-signal=HUP,INT,QUIT", env!("CARGO_BIN_EXE_ottla")]);

@@ -48,7 +48,7 @@ fn a_node_stops_when_its_parent_is_killed() {
     parent.args(SERVER).env_clear().env("OTTLA_PORTABLE", "1").current_dir(folder.path());
     let node = Node::start(&mut parent);
     node.signal("KILL");
-    // The log ends when the node, which shares it, has ended.
+    // The node shares the log's pipe, so the log ends only when the node has ended.
     let log = node.wait().err;
     assert!(log.contains("SIGTERM, stopping") && log.ends_with("stopped\n"), "{log}");
 }

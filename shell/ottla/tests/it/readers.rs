@@ -69,7 +69,7 @@ fn a_node_reads_its_settings_and_stores() {
     node.wait();
     let saved = format!("ottla storage save-metadata saved -d {}/data", folder.path().display());
     let session = BashSession::new(&saved, START);
-    // A directory is recovered only once from a file.
+    // A data directory can be recovered from a file only once, so each run works on a fresh copy.
     let recover = format!(
         "rm -rf copy; cp -a {}/data copy; ottla storage recover-quorum $1 -d copy",
         folder.path().display()

@@ -158,7 +158,8 @@ fn directories_that_releases_exported_open_whole_and_open_again() {
     all_open("exported");
 }
 
-/// The broker opens its directory before it asks its controller, which does not answer.
+/// Goal: a follower from an earlier release moves records that no other replica has to a `-stray` directory. The broker opens its
+/// data directory before it contacts its controller, which never responds in this test.
 #[test]
 fn a_follower_of_a_release_sets_its_unshared_records_aside() {
     for archive in archives("follower") {
@@ -239,7 +240,7 @@ fn a_mark_that_a_release_has_stored_can_be_accepted() {
     }
 }
 
-/// A node that has lost the URL of its tier must keep the start of the log, and say what it lacks.
+/// A node whose tiered storage URL is no longer configured must keep its log start offset, and report that the URL is missing.
 #[test]
 fn the_tier_of_a_release_is_read_and_never_forgotten() {
     for archive in archives("tiered") {

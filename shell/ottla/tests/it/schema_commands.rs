@@ -238,7 +238,7 @@ fn keys_tombstones_and_foreign_records_survive_a_copy() {
         format!("\"k\"={ORDER}/25\n\"k\"=/-1\n")
     );
 
-    // An unknown id, and a known one before bytes that do not decode.
+    // The first record has an unknown schema id. The second has a known id, followed by bytes that do not decode.
     let foreign = "\0\0\0\0\u{7}a\n\0\0\0\0\u{1}zz\nplain\n";
     assert_eq!(fixture.produce("f", foreign), SENT);
     let ended = fixture.run("consume f --exit --decode");
@@ -250,7 +250,7 @@ fn a_guid_in_a_header_names_the_schema() {
     let fixture = SchemaFixture::new();
     fixture.folder.file("key.avsc", "\"string\"");
     fixture.out("schema add s key.avsc");
-    // The byte 1, and the MD5 of the schema's text.
+    // The header names the schema by its guid: the byte 1, followed by the MD5 of the schema's text.
     let record = r#"{"value":"\u0002a","headers":[{"key":"__value_schema_id","value_base64":"AQldcc8SVWudXjMK1XWz310="}]}"#;
     assert_eq!(fixture.produce("t -i jsonl", record), SENT);
     assert_eq!(fixture.out("consume t --exit --decode"), "\"a\"\n");
@@ -287,7 +287,7 @@ fn tls_and_the_login_come_from_the_clients_file() {
         fixture.folder.file("client.properties", &settings);
         fixture.expect("schema add s first.avsc --command-config client.properties", code, text);
     }
-    // Another URL than that of the profile in use gets its login only on request.
+    // A registry URL that differs from the current profile's gets the profile's credentials only if the user asks for that.
     let login = format!("{trust}basic.auth.user.info=ann:secret");
     fixture.folder.file("client.properties", &login);
     let profiles = fixture.out("profile list");

@@ -121,7 +121,7 @@ fn a_formatted_node_starts_with_its_first_users() {
         );
         folder
     });
-    // Kafka's tool made this one, with --standalone and the same user.
+    // Kafka's storage tool formatted the last directory, with --standalone and the same user.
     for folder in own.into_iter().chain([unpacked("formatted", WITH_CONTROLLER)]) {
         let users = ask(&folder, &start(&folder), "user list");
         assert!(users.contains("ann") && users.contains("SCRAM-SHA-512"), "{users}");
@@ -130,7 +130,7 @@ fn a_formatted_node_starts_with_its_first_users() {
 
 #[test]
 fn kafkas_directories_are_served_and_handed_back() {
-    // The records grow old, but must stay.
+    // The archived records get older over time, so turn retention off.
     let settings = format!(
         "{ALONE}log.retention.ms=-1\noffsets.retention.minutes=2000000000\nsuper.users=User:ANONYMOUS\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n"
@@ -247,7 +247,7 @@ fn a_broker_with_zookeeper_is_refused_until_it_is_rebuilt() {
     let ended = finish(ottla(&folder).args(["-c", "node"]));
     assert!(ended.code == Some(1) && ended.err.contains("ottla storage rebuild"), "{ended:?}");
     assert!(storage(&folder, "rebuild -d data", 1).contains("is missing. Name all of log.dirs"));
-    // As before Kafka 2.8.
+    // Remove `partition.metadata`, which partition directories did not have before Kafka 2.8.
     let ids =
         ["data", "data-2"].map(|root| folder.path().join(root).join("paid-0/partition.metadata"));
     assert!(ids.iter().any(|path| std::fs::remove_file(path).is_ok()));

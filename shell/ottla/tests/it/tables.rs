@@ -1,4 +1,4 @@
-//! Loading a table, asking about a topic, and exporting the answer, with the commands.
+//! Tests of the commands that produce a CSV or JSON table to a topic, query the topic, and export the result.
 
 use crate::shell::BashSession;
 
@@ -179,7 +179,7 @@ fn output_that_cannot_be_written_is_a_failure() {
 fn an_export_warns_of_keys_that_a_load_would_bring_back() {
     let session = session();
     out(&session, "ottla topic create t -p 2");
-    // One of the two keys ends with its older record, whichever partition comes first.
+    // Whichever partition is read first, one of the two keys has its older record last in the output.
     for (key, partition, timestamp) in [("a", 0, 10), ("b", 1, 10), ("a", 1, 20), ("b", 0, 20)] {
         let line = format!(r#"{{"key":"{key}","value":"v","timestamp":{timestamp}}}"#);
         out(

@@ -58,7 +58,7 @@ fn declaration(item: &PrivateItem, items: &[PrivateItem]) -> String {
     out + "}\n"
 }
 
-/// Head and body of the functions that need no content.
+/// Returns the signature and the body of each generated function that only sets or detects the field, without a content.
 fn presence(item: &PrivateItem) -> Vec<(String, String)> {
     let names = [
         (item.form == FieldForm::Flag).then_some(("field", "is_among")),

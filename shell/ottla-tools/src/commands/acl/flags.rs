@@ -32,7 +32,7 @@ pub(super) struct AclGrant {
 }
 
 impl AclGrant {
-    /// The error tells the user which flag to change.
+    /// Builds the ACLs that the flags describe. The error text tells the user which flag to change.
     pub(super) fn acls(&self, permission: AclPermission) -> Result<Vec<AclBinding>, String> {
         let mut acls = Vec::new();
         for (resource_type, pattern_type, name) in self.resources.patterns() {
@@ -126,7 +126,7 @@ impl AclSearch {
             self.allow.then_some(AclPermission::Allow).or(self.deny.then_some(AclPermission::Deny));
         let mut filters = Vec::new();
         let mut patterns = self.resources.patterns();
-        // Other tools store a list of topics as one name, and such an ACL must be found too.
+        // Other tools store a comma-separated list of topics as one resource name. The filters must match such an ACL too.
         let lists = self.resources.topic.iter().filter(|name| name.contains([',', ' ']));
         patterns.extend(lists.map(|name| (Topic, self.resources.kind(), Str::from(name))));
         for pattern in each_or_any(&patterns) {
@@ -193,12 +193,13 @@ impl AclResources {
     }
 }
 
-/// Each value, or one `None` if there are no values.
+/// Returns each value as `Some`. If there are no values, it returns a single `None`, which matches anything in a filter.
 fn each_or_any<T>(values: &[T]) -> impl Iterator<Item = Option<&T>> {
     values.iter().map(Some).chain(values.is_empty().then_some(None))
 }
 
-/// Every login gives a principal of the type `User`. Its name may contain a colon.
+/// Parses a user name as a principal. The type is always `User`, as for every authenticated client, so a colon counts as part of
+/// the name.
 fn principal(text: &str) -> Result<Str, &'static str> {
     match text.strip_prefix("User:").unwrap_or(text) {
         "" => Err("the name is empty"),
@@ -206,13 +207,13 @@ fn principal(text: &str) -> Result<Str, &'static str> {
     }
 }
 
-/// In an ACL, the name of a user resource is the user's principal.
+/// Parses the name of a `User` resource. In an ACL, that name is the user's principal, or the wildcard.
 fn owner(text: &str) -> Result<String, &'static str> {
     let name = principal(text)?;
     Ok(if name.as_str() == "User:*" { WILDCARD } else { &name }.to_owned())
 }
 
-/// Takes `describe-configs`, and Kafka's `DescribeConfigs` and `DESCRIBE_CONFIGS`.
+/// Parses an ACL operation. It accepts `describe-configs`, and also Kafka's spellings `DescribeConfigs` and `DESCRIBE_CONFIGS`.
 fn operation(text: &str) -> Result<AclOperation, String> {
     let letters = |name: &str| name.replace(['-', '_'], "").to_lowercase();
     let all = || AclOperation::VALUES.iter().copied();

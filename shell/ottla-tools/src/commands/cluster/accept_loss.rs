@@ -1,5 +1,8 @@
 //! `ottla cluster accept-loss`: accepts the loss of the records that `health` reports as damaged or missing, so that consumers can
 //! continue.
+//!
+//! A broker that accepts a loss gives up the affected offsets for good, and consumers then skip them. A gap is a range of offsets
+//! whose records are missing from a replica.
 
 use clap::Args;
 use ottla_client::admin::LossOutcome;
@@ -38,7 +41,7 @@ pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandR
                 exit = Exit::Failed;
                 continue;
             };
-            // The leader comes first, because followers replicate its gaps.
+            // The replicas are sorted so that the leader accepts the loss first, because the followers replicate the leader's gaps.
             let mut replicas = known.replicas.clone();
             let is_up = |id: &i32| cluster.brokers.contains_key(id) && !known.offline.contains(id);
             if let Some(away) = replicas.iter().find(|id| !is_up(id)).filter(|_| !flags.force) {
@@ -64,7 +67,8 @@ pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandR
     Ok(exit)
 }
 
-/// Returns the number of ranges that the broker has dealt with, or `None` if anything is left to do.
+/// Asks one broker to accept the losses of a partition. Returns the number of offset ranges that the broker has given up or
+/// repaired, or `None` if the request failed or a range is still unresolved.
 async fn accept_on(admin: &Admin<OsEnv>, broker: i32, partition: &TopicPartition) -> Option<usize> {
     let losses = admin.accept_loss(broker, partition).await;
     let losses = losses

@@ -1,4 +1,4 @@
-//! `ottla cluster elect`: makes preferred replicas leaders or, where data may be lost, elects uncleanly.
+//! `ottla cluster elect`: runs a preferred leader election, or an unclean election, which may lose data.
 
 use clap::Args;
 use ottla_client::admin::Election;

@@ -21,7 +21,7 @@ use crate::output;
 
 /// Pause between two checks of the moves in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The most changes of preferred leaders in one round. A request may have up to 10,000 changes.
+/// The maximum number of preferred-leader changes in one round. One request may contain up to 10,000 changes.
 const REORDERS_MAX: usize = 5_000;
 
 /// Returns the number of copied replicas.
@@ -74,7 +74,8 @@ async fn move_all(
         }
         has_just_moved = true;
         let copies: usize = round.iter().map(|one| one.copies()).sum();
-        // The balancer or another command moves replicas too. The rest of the plan builds on their result.
+        // The controller's balancer or another command is moving replicas too. The rest of the plan assumes that those moves have
+        // finished, so wait for them.
         if copies == 0 && !moves_in_progress.is_empty() {
             until_earlier_done(admin, moves_in_progress).await?;
             continue;
@@ -95,7 +96,8 @@ async fn move_all(
     }
 }
 
-/// The most urgent moves with up to `copies_max` copies, and at least one. Leaders change once nothing is left to copy.
+/// Chooses the moves of the next round: the most urgent ones that together copy at most `copies_max` replicas, and always at least
+/// one move. Moves that only change the preferred leader are chosen once nothing is left to copy.
 fn first_moves(moves: &[ProposedMove], copies_max: usize) -> Vec<&ProposedMove> {
     let mut copies = 0;
     let copying = moves.iter().filter(|one| one.copies() > 0).take_while(|one| {
@@ -111,7 +113,7 @@ fn partition_of(proposed: &ProposedMove) -> TopicPartition {
     TopicPartition::new(proposed.topic.clone(), proposed.partition)
 }
 
-/// The brokers on which the replica moves to another disk, each with its directory.
+/// Returns the brokers on which this move puts an existing replica on another disk, each with the target log directory.
 fn changes_disks(proposed: &ProposedMove) -> impl Iterator<Item = &(i32, Str)> {
     proposed.directories.iter().filter(|(broker, _)| proposed.from.contains(broker))
 }
@@ -134,7 +136,8 @@ async fn begin(admin: &Admin<OsEnv>, round: &[&ProposedMove]) -> CommandResult<(
     Ok(())
 }
 
-/// A broker that has the replica begins to move it. One that has none yet remembers the directory.
+/// Tells a broker which log directory a replica belongs in. If the broker has the replica, it starts to move it there. Otherwise it
+/// remembers the directory for when it creates the replica.
 async fn assign_log_dir(
     admin: &Admin<OsEnv>,
     proposed: &ProposedMove,
@@ -242,7 +245,8 @@ async fn until_done(
     }
 }
 
-/// The brokers that are down and hold these moves up. A move ends only when all replicas that stay are in sync.
+/// Returns the brokers that are down and therefore block these reassignments. A reassignment finishes only when all of its target
+/// replicas are in sync.
 fn awaited_brokers<'a>(
     moves: impl Iterator<Item = &'a Reassignment>,
     up: &BTreeSet<i32>,

@@ -14,11 +14,11 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::{CommandResult, Failure};
 
-/// Topics in one request for settings.
+/// The number of topics in one DescribeConfigs request.
 const TOPICS_AT_ONCE: usize = 1000;
-/// Kind of resource in DescribeConfigs.
+/// The resource type of a topic in DescribeConfigs.
 const TOPIC: i8 = 2;
-/// Partitions, topics or nodes that one line names; the rest is only counted.
+/// The maximum number of partitions, topics or nodes that one line of output names. The rest are only counted.
 const NAMED_MAX: usize = 10;
 
 /// Each topic with its `min.insync.replicas`.
@@ -35,7 +35,7 @@ pub(super) async fn topics(
     let mut facts = Vec::new();
     for some in wanted.chunks(TOPICS_AT_ONCE) {
         let least = min_insync(admin, some).await?;
-        // A topic without a value has been deleted meanwhile.
+        // A topic for which no `min.insync.replicas` came back has been deleted in the meantime, so it is left out.
         facts.extend(
             some.iter().filter_map(|topic| Some(((*topic).clone(), *least.get(&topic.name)?))),
         );
@@ -56,7 +56,7 @@ pub(super) fn responsive_brokers(status: &ClusterStatus) -> Vec<i32> {
         .collect()
 }
 
-/// "a,b,c and 7 more"
+/// Joins the names for a message, and only counts those beyond the limit: "a,b,c and 7 more".
 pub(super) fn named(places: &[String]) -> String {
     match places.split_at(places.len().min(NAMED_MAX)) {
         (all, []) => all.join(","),
@@ -64,7 +64,8 @@ pub(super) fn named(places: &[String]) -> String {
     }
 }
 
-/// Metadata leaves out the topics that the user may not describe, and the list of a broker's logs does not.
+/// Returns the metadata of all topics, or fails if the user may not describe one of them. A Metadata response silently omits such
+/// topics, so it is compared with the logs that the brokers in `holders` report.
 async fn all_topics(admin: &Admin<OsEnv>, holders: &[i32]) -> CommandResult<Arc<Cluster>> {
     let before = admin.list_topics().await?;
     let mut held = BTreeSet::new();
@@ -81,7 +82,7 @@ async fn all_topics(admin: &Admin<OsEnv>, holders: &[i32]) -> CommandResult<Arc<
     if held.is_empty() {
         return Ok(before);
     }
-    // Topics that are missing for another reason are being created or deleted.
+    // A topic that is missing from the metadata for another reason than authorization is being created or deleted.
     let asked = admin.client().metadata(Some(&Vec::from_iter(held))).await?;
     let denied = ErrorCode::TopicAuthorizationFailed.code();
     match asked.topics.values().filter(|topic| topic.error_code == denied).count() {

@@ -12,7 +12,7 @@ use super::{CommandResult, Format, advise, facts, table};
 use crate::exit::Exit;
 use crate::output;
 
-/// Time to look for advice. The command answers within two seconds.
+/// The time limit for checking whether `advise` would find risks. It is short so that the command ends within two seconds.
 const ADVICE_MAX: Duration = Duration::from_millis(600);
 
 pub(super) async fn health(admin: &Admin<OsEnv>, format: Format) -> CommandResult {
@@ -23,7 +23,7 @@ pub(super) async fn health(admin: &Admin<OsEnv>, format: Format) -> CommandResul
         Format::Json => format!("{:#}\n", json(&problems, &notes)),
         Format::Jsonl => format!("{}\n", json(&problems, &notes)),
     });
-    // On standard error, because scripts compare the output with "healthy".
+    // The note about risks goes to standard error, because scripts compare standard output with "healthy".
     if problems.is_empty() && format == Format::Text {
         match admin.client().env().timeout(ADVICE_MAX, advise::risks(admin, &status)).await {
             Ok(Ok(risks)) if risks.is_empty() => {}

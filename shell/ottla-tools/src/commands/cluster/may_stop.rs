@@ -15,7 +15,8 @@ use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::output;
 
-/// Clients cannot ask a node that is only a controller. One that runs fetches the metadata twice a second.
+/// A controller-only node counts as down if it has not fetched the metadata log for this long. Clients cannot query such a node
+/// directly, and a running one fetches twice a second.
 const CONTROLLER_SILENCE_MAX_MS: i64 = 1_500;
 
 #[derive(Debug, Args)]
@@ -38,7 +39,7 @@ pub(super) async fn may_stop(admin: &Admin<OsEnv>, flags: &MayStop) -> CommandRe
         return Err(Failure::NotFound(format!("the cluster has no node {id}")));
     }
     let mut harms = Vec::from_iter(impact_on_quorum(&status, id));
-    // Without a controller, the lists of in-sync replicas may be old.
+    // Check the partitions only if there is an active controller. Without one, the ISRs in the metadata may be stale.
     if status.quorum.is_some() {
         let up = BTreeSet::from_iter(facts::responsive_brokers(&status));
         let holders = Vec::from_iter(up.get(&id).copied());

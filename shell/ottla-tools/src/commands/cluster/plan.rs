@@ -1,5 +1,7 @@
 //! Plans which replicas to move: gives the cluster's state to the planner (`ottla_balance`) and shows its moves. Moves
 //! nothing.
+//!
+//! A move is the reassignment of one partition. A hindrance is a replica that must move but cannot, or a disk that stays full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,26 +23,27 @@ use super::{CommandResult, Failure, table};
 use crate::commands::full_status::full_status;
 use crate::output;
 
-/// How often the cluster's state is read again because somebody else moves replicas meanwhile.
+/// The maximum number of times that the cluster's state is read again because reassignments changed while it was being read.
 const POLLS_MAX: usize = 20;
-/// Time between the two readings that give the traffic.
+/// The time between the two readings of the brokers' counters from which each partition's traffic is calculated.
 const TRAFFIC_TIME: Duration = Duration::from_secs(1);
-/// The most obstacles to the plan that are listed. The rest are only counted.
+/// The maximum number of obstacles to the plan that are listed. The rest are only counted.
 const NAMED_MAX: usize = 10;
 
 /// Makes the plans of one command.
 pub(super) struct MovePlanner<'a> {
     pub(super) admin: &'a Admin<OsEnv>,
-    /// The node that the command empties.
+    /// The node that is being decommissioned, if any.
     pub(super) leaving: Option<i32>,
     pub(super) goals: PlanGoals,
-    /// Measured only once, so that successive plans work towards the same result.
+    /// The traffic of each partition. It is measured only once, so that successive plans work towards the same result.
     traffic: TrafficByPartition,
-    /// The figures of the controller's balancer, unless it is off or has not planned yet. They replace the measured ones.
+    /// The figures that the controller's balancer has collected. They replace the measured `traffic`. `None` if the balancer is off
+    /// or has not made a plan yet.
     history: Option<BalanceHistory>,
     /// The brokers that were already reported as not responding.
     named: BTreeSet<i32>,
-    /// The last plan has left out a broker or a partition, or a move is blocked.
+    /// Whether the last plan was incomplete: it left out a broker or a partition, or a move was blocked.
     pub(super) is_partial: bool,
 }
 
@@ -48,12 +51,12 @@ pub(super) struct MovePlanner<'a> {
 pub(super) struct MoveProposal {
     pub(super) moves: Vec<ProposedMove>,
     pub(super) hindrances: Vec<BalanceProblem>,
-    /// Moves that the plan counts as finished, and that can finish.
+    /// The partitions with a running reassignment that is able to finish. The plan assumes that these have already finished.
     pub(super) moves_in_progress: Vec<TopicPartition>,
 }
 
 impl<'a> MovePlanner<'a> {
-    /// Plans for all goals.
+    /// Creates a planner that balances the cluster with all of the default goals.
     pub(super) async fn for_balance(admin: &'a Admin<OsEnv>) -> CommandResult<MovePlanner<'a>> {
         let (goals, named) = (PlanGoals::default(), BTreeSet::new());
         let mut planner = MovePlanner {
@@ -78,7 +81,7 @@ impl<'a> MovePlanner<'a> {
         Ok(planner)
     }
 
-    /// Plans the moves that empty a node, and give the others equal shares.
+    /// Creates a planner that moves all replicas off the node `id`, and spreads them evenly over the other nodes.
     pub(super) fn for_leaving(admin: &'a Admin<OsEnv>, id: i32) -> MovePlanner<'a> {
         let goals = PlanGoals { relieves_disks: false, ..PlanGoals::default() };
         MovePlanner {
@@ -103,7 +106,7 @@ impl<'a> MovePlanner<'a> {
         self.add_controllers_figures(&mut view).await?;
         let plan = ottla_balance::plan(&view, &self.goals);
         self.goals.relieved.extend(plan.relieved);
-        // A full disk that no move can relieve is a warning: the plan has left nothing out.
+        // A full disk that no move can relieve names no partition. It is only a warning, and does not make the plan incomplete.
         let is_blocked = plan.hindrances.iter().any(|one| one.partition.is_some());
         self.is_partial = is_blocked || has_left_out(&view);
         let moves_in_progress = moves_in_progress(&view, self.leaving);
@@ -201,7 +204,7 @@ impl MoveProposal {
     }
 }
 
-/// The report of one broker.
+/// Asks one broker for the report on its load that the planner needs. The report is an Ottla extension of DescribeLogDirs.
 pub(super) async fn load(admin: &Admin<OsEnv>, broker: i32) -> Result<BrokerLoad, String> {
     let (client, target) = (admin.client(), Target::Broker(broker));
     let answer = async {
@@ -229,7 +232,8 @@ fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) ->
     BalanceView { topics: topics.collect(), ..BalanceView::default() }
 }
 
-/// A plan leaves out the brokers that are down or slow, and the partitions with a replica that is out of sync or damaged.
+/// Whether the plan had to leave something out: a broker that is down or slow, or a partition with a replica that is out of sync or
+/// damaged.
 fn has_left_out(view: &BalanceView) -> bool {
     let is_down = |broker: &BrokerView| {
         (!broker.is_up || broker.is_slow) && broker.future == BrokerFuture::Stays
@@ -238,7 +242,8 @@ fn has_left_out(view: &BalanceView) -> bool {
     view.brokers.values().any(is_down) || replicas.any(|one| !one.is_in_sync || one.is_damaged)
 }
 
-/// The reassignments that empty the leaving node. Without one, those that wait for no broker that is down.
+/// Returns the partitions whose running reassignment removes a replica from the `leaving` node. If no node is leaving, it returns
+/// those whose reassignment does not wait for a broker that is down.
 fn moves_in_progress(view: &BalanceView, leaving: Option<i32>) -> Vec<TopicPartition> {
     let is_up = |id: i32| view.brokers.get(&id).is_some_and(|broker| broker.is_up);
     let counts = |partition: &&PartitionView| {

@@ -97,7 +97,7 @@ async fn serve(env: OsEnv, flags: &StartFlags) -> CommandResult {
     Ok(stop(&env, &mut nodes, &mut signals).await)
 }
 
-/// Must run on the first thread: the node ends together with the thread that started it.
+/// Starts the process of one node. Call it on the main thread, because the node ends together with the thread that started it.
 fn start(env: &OsEnv, layout: &Layout, member: &LocalNode) -> CommandResult<StartedProcess> {
     let log = layout.log_of(member);
     let config = layout.settings_of(member);
@@ -109,7 +109,7 @@ fn start(env: &OsEnv, layout: &Layout, member: &LocalNode) -> CommandResult<Star
         "--with-parent".to_owned(),
         std::process::id().to_string(),
     ];
-    // Variables meant for one node must not reach all of them.
+    // Hide the environment variables that configure a node, because the same value would apply to all nodes.
     let without = |name: &str| {
         let is_ours = name.starts_with("KAFKA_") || name.starts_with("OTTLA_");
         (is_ours && !matches!(name, "OTTLA_LOG" | "OTTLA_LOG_FORMAT" | "OTTLA_PORTABLE"))

@@ -30,7 +30,7 @@ pub(super) struct MoveThrottle {
 }
 
 impl MoveThrottle {
-    /// Sets nothing yet.
+    /// Creates the throttle without changing any setting of the cluster yet.
     pub(super) async fn new(admin: &Admin<OsEnv>, rate: Option<u64>) -> CommandResult<Self> {
         Ok(MoveThrottle {
             rate,
@@ -76,7 +76,8 @@ impl MoveThrottle {
     }
 }
 
-/// Apache Kafka and older releases would store the key, and ignore it. A broker that does not answer takes no part in the moves.
+/// Whether every responding broker supports `MOVE_RATE`. Apache Kafka and older releases of Ottla would store the key but ignore
+/// it. A broker that does not respond is not checked, because it takes no part in the moves.
 async fn all_have_move_rate(admin: &Admin<OsEnv>) -> CommandResult<bool> {
     let status = admin.cluster_status().await?;
     for id in super::facts::responsive_brokers(&status) {
@@ -111,7 +112,7 @@ async fn replace(
     Ok(keys.iter().map(restore).collect())
 }
 
-/// A topic that was deleted meanwhile must not leave the others throttled.
+/// Treats a deleted topic as a success, so that it does not prevent the throttle from being removed from the other topics.
 fn unless_deleted<T: Default>(outcome: ottla_client::Result<T>) -> ottla_client::Result<T> {
     match outcome {
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(T::default()),

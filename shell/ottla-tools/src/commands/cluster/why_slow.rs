@@ -16,7 +16,7 @@ use crate::{output, units};
 /// Brokers time all acknowledgements for two minutes after each request for the counters, so a long measurement must repeat the
 /// request.
 const ASK_EVERY: Duration = Duration::from_secs(60);
-/// A shorter mean wait of a request slows no application down, whatever its share.
+/// A wait that averages less than this per request is too short to slow an application down, whatever its share of the total.
 const NOTABLE_MS: f64 = 1.0;
 
 #[derive(Debug, Args)]

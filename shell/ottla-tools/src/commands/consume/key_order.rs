@@ -1,8 +1,8 @@
-//! Finds the keys that an export would bring back with an old value.
+//! Finds the keys that would get an outdated value if the output of `ottla consume` were produced to a topic again.
 //!
-//! A key lies in several partitions after partitions were added, or if two clients hash it differently. The output has the
-//! partitions in any order, and a load sends all records of a key to one partition. So an old record can end up after a newer one,
-//! or after the key's tombstone.
+//! A key can be in several partitions after partitions were added, or if two clients hash it differently. The output has the
+//! partitions in any order, and `ottla produce` sends all records of a key to one partition. So an old record can end up after a
+//! newer one, or after the key's tombstone.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,7 +11,7 @@ use ottla_client::ConsumedRecord;
 
 #[derive(Default)]
 pub(super) struct KeyOrder {
-    /// By the hash of topic and key.
+    /// The newest record of each key, indexed by a hash of the topic and the key.
     keys: BTreeMap<u64, NewestRecord>,
     is_incomplete: bool,
 }
@@ -19,7 +19,7 @@ pub(super) struct KeyOrder {
 struct NewestRecord {
     partition: i32,
     timestamp: i64,
-    /// The key's last record in the output is an older one from another partition.
+    /// Whether the key's last record in the output is not its newest one, but an older record from another partition.
     is_overwritten: bool,
 }
 

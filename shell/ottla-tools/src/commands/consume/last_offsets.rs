@@ -13,27 +13,29 @@ use crate::commands::{CommandResult, Failure};
 
 #[derive(Default)]
 pub(super) struct LastOffsets {
-    /// By topic, and then by the bytes of [`LastOffsets::write_place`].
+    /// The last record of each key in each partition. The outer key is the topic. The inner key combines the record's key and its
+    /// partition, as [`LastOffsets::write_place`] encodes them.
     by_key: BTreeMap<Str, BTreeMap<Box<[u8]>, LastRecord>>,
     place: Vec<u8>,
     bytes: usize,
-    /// Whether a tombstone may supersede a record of another partition.
+    /// Whether tombstones are remembered. That is needed if several partitions of a topic are read, because a tombstone may then
+    /// supersede a record in another partition.
     pub(super) keeps_deleted: bool,
     pub(super) keyless: u64,
-    /// The keys that lie in several partitions.
+    /// The number of keys that occur in several partitions.
     pub(super) scattered: u64,
 }
 
 #[derive(Clone, Copy)]
 struct LastRecord {
-    /// [`DELETED`] for a tombstone, and for a record that is superseded by one in another partition.
+    /// The record's offset. It is [`DELETED`] for a tombstone, and for a record that a record in another partition supersedes.
     offset: i64,
     timestamp: i64,
 }
 
 const DELETED: i64 = -1;
 const BYTES_MAX: usize = 1 << 30;
-/// The memory of an entry beside its key.
+/// The estimated memory of one entry in the map, not counting the bytes of its key.
 const ENTRY_BYTES: usize = 80;
 const NUMBER_BYTES: usize = 4;
 
@@ -71,7 +73,8 @@ impl LastOffsets {
         }
     }
 
-    /// The length of the key comes first and the partition last, so the entries of one key are neighbours.
+    /// Encodes a record's key and partition into `place`, as the key for the map. The key's length comes first and the partition
+    /// last, so that all entries of one record key are adjacent in the map.
     fn write_place(&mut self, key: &[u8], partition: i32) {
         self.place.clear();
         self.place.extend_from_slice(&(key.len() as u32).to_be_bytes());
@@ -79,10 +82,10 @@ impl LastOffsets {
         self.place.extend_from_slice(&partition.to_be_bytes());
     }
 
-    /// Ends the first pass.
+    /// Ends the first pass. For each key that occurs in several partitions, it keeps the record with the newest timestamp.
     ///
     /// # Errors
-    /// The last records of a key in two partitions have the same timestamp.
+    /// Fails if the last records of a key in two partitions have the same timestamp.
     pub(super) fn choose_among_partitions(&mut self) -> CommandResult<()> {
         fn key_of(place: &[u8]) -> &[u8] {
             &place[NUMBER_BYTES..place.len() - NUMBER_BYTES]

@@ -227,7 +227,7 @@ impl<'a> RecordQuery<'a> {
     }
 }
 
-/// A terminal would show the carriage return as an escape.
+/// Returns the line end for CSV: CRLF, except on a terminal, where the carriage return would be shown as an escape sequence.
 fn line_end() -> &'static str {
     if *output::IS_TERMINAL { "\n" } else { "\r\n" }
 }

@@ -7,7 +7,7 @@ use time::format_description::well_known::Rfc3339;
 use crate::commands::table;
 use crate::output;
 
-/// The text shows the last events only.
+/// The maximum number of events in the text output, which shows only the latest ones.
 const ROWS_MAX: usize = 8;
 
 pub(super) fn text(events: &[GroupEvent]) -> String {

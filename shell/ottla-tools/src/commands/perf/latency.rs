@@ -97,7 +97,7 @@ async fn latency(client: Client<OsEnv>, flags: &PerfLatency) -> CommandResult {
     Ok(super::report(&received, flags.output, stopped))
 }
 
-/// Sends every record at once: waiting for a fuller batch would count as latency.
+/// Returns producer options that send every record at once, because waiting for a fuller batch would count as latency.
 fn options(flags: &PerfLatency, time_limit: Duration) -> ProducerOptions {
     const OVERHEAD: usize = 1024;
     let defaults = ProducerOptions::default();

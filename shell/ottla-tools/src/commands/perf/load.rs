@@ -1,7 +1,7 @@
-//! The sending side: sends records as fast as possible or when they are due, and counts the results.
+//! The sending side of `ottla perf`: sends records as fast as possible or on a schedule, and counts the results.
 //!
-//! The loop has its own thread: a thread waits more precisely than a task, and takes no worker from the client under
-//! test.
+//! The send loop has its own thread, because a thread can wait more precisely than an async task, and does not occupy a worker
+//! thread of the client that is being measured.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,7 +23,7 @@ use crate::exit::Exit;
 pub(super) struct LoadPlan {
     pub(super) topic: Str,
     pub(super) payload: Payload,
-    /// `None`: as fast as possible.
+    /// When each record is due. With `None`, records are sent as fast as possible.
     pub(super) schedule: Option<SendSchedule>,
     /// Stop after this many records.
     pub(super) records: Option<u64>,
@@ -34,7 +34,7 @@ pub(super) struct LoadPlan {
     pub(super) begin: MonoTime,
 }
 
-/// Most records that are sent and not yet acknowledged.
+/// The maximum number of records that are sent and not yet acknowledged.
 const IN_FLIGHT_MAX: usize = 100_000;
 
 /// A record that is not yet acknowledged.
@@ -143,7 +143,8 @@ async fn send_all(
     Ok(())
 }
 
-/// Waits for the acknowledgements in order. Each carries its own time, so that waiting in order adds no latency.
+/// Waits for the acknowledgements in the order of sending. Each one carries the time at which it arrived, so this order does not
+/// distort the measured latency.
 async fn await_acks(mut arriving: mpsc::Receiver<RecordInFlight>, meter: Arc<Meter>) {
     while let Some(RecordInFlight { due, bytes, delivery }) = arriving.recv().await {
         match delivery.timed().await {
@@ -153,8 +154,7 @@ async fn await_acks(mut arriving: mpsc::Receiver<RecordInFlight>, meter: Arc<Met
     }
 }
 
-/// Waits for a moment on the current thread. Timers of tasks are precise to whole milliseconds only, so the last part
-/// blocks the thread.
+/// Waits until the time `at`. Async timers are only precise to a millisecond, so the last part of the wait blocks the thread.
 async fn wait_until(env: &OsEnv, at: MonoTime) {
     const EXACT: Duration = Duration::from_millis(3);
     let left = at - env.now();

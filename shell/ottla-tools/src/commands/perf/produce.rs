@@ -50,7 +50,7 @@ pub struct PerfProduce {
     connection: ClusterFlags,
 }
 
-/// Largest record. Topics take larger ones only with unusual settings.
+/// The maximum record size. Topics accept larger records only with unusual settings.
 const RECORD_BYTES_MAX: u32 = 16 << 20;
 
 /// Parses the size of a record.

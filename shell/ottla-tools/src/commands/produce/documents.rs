@@ -1,4 +1,4 @@
-//! Joins the lines of indented JSON into one value, and cuts an array into its items.
+//! Joins the lines of pretty-printed JSON into one value, and splits a JSON array into its items.
 
 use serde_json::value::RawValue;
 
@@ -14,7 +14,7 @@ impl OpenDocument {
         self.depth > 0
     }
 
-    /// Adds a line. Returns the text once all its brackets are closed, or once it has over `bytes_max`.
+    /// Adds a line. Returns the collected text once all its brackets are closed, or once it is longer than `bytes_max`.
     pub(super) fn add(&mut self, line: Vec<u8>, bytes_max: usize) -> Option<Vec<u8>> {
         let (mut in_string, mut is_escaped) = (false, false);
         for byte in &line {
@@ -31,7 +31,7 @@ impl OpenDocument {
             true => self.text = line,
             false => self.text.extend([b'\n'].into_iter().chain(line)),
         }
-        // A string cannot go on in the next line, so the parser may as well refuse the text at once.
+        // A JSON string cannot continue in the next line. So return the text now if a string is open, and let the parser reject it.
         (!self.is_open() || in_string || self.text.len() > bytes_max).then(|| self.take())
     }
 

@@ -47,7 +47,7 @@ pub(super) struct RecordEncoder([Option<PartEncoder>; 2]);
 struct PartEncoder {
     id: i32,
     subject: String,
-    /// The schema was found for the topic; the user did not ask for it.
+    /// Whether the schema was found automatically under the topic's subject, instead of being named by the user.
     is_found: bool,
     schema: ParsedSchema,
     path: Vec<i32>,
@@ -86,7 +86,8 @@ impl EncodingFlags {
         Ok(encoder)
     }
 
-    /// Lines are sent as they are, because scripts rely on that. Consumers of a topic with a schema will fail on them.
+    /// Warns if the topic has a value schema, because its consumers will fail on plain JSON. The lines are still sent unencoded,
+    /// because scripts rely on that.
     pub(super) async fn warn_of_schema(
         &self,
         client: &Client<OsEnv>,
@@ -135,11 +136,13 @@ impl PartEncoder {
 }
 
 impl RecordEncoder {
-    /// Adds the topic's own schemas for the parts of a table's records that have none from a flag. Plain JSON in a topic with a
-    /// schema would break its consumers, and cannot be undone. The key's schema is used only if the table provides the keys.
+    /// For CSV or JSON input, uses the topic's registered schemas for the key and the value, unless a flag names a schema. Plain
+    /// JSON in a topic with a schema would break its consumers, and cannot be undone. The key's schema is used only if the input
+    /// provides keys.
     ///
     /// # Errors
-    /// If the cluster has a registry, and that does not answer. A user who may not ask it gets only a warning.
+    /// Fails if the cluster has a schema registry that does not respond. If the user may not read the registry, there is only a
+    /// warning.
     pub(super) async fn add_schemas_of_topic(
         &mut self,
         env: &OsEnv,
@@ -173,7 +176,7 @@ impl RecordEncoder {
         Ok(())
     }
 
-    /// The line of the plan, unless there is no schema.
+    /// Describes the chosen schemas for the `plan:` lines that the command prints. `None` if no schema is used.
     pub(super) fn planned(&self) -> Option<String> {
         let each = self.0.iter().zip(PARTS).filter_map(|(encoder, (part, _))| {
             let PartEncoder { id, subject, schema, .. } = encoder.as_ref()?;

@@ -1,4 +1,7 @@
-//! Reads the input and makes a record of each line, row or document.
+//! Reads the input of `ottla produce` and makes a record of each line, row or document.
+//!
+//! CSV and JSON input is read as a table by a loader. The loader samples the first rows to make a plan: the delimiter, the header,
+//! and the columns with their types. The command prints this plan for the user.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -32,7 +35,7 @@ pub(super) struct InputRecords<'a> {
     topic: &'a Str,
     flags: &'a Produce,
     source: InputSource,
-    /// Kept only until the first line has shown whether the topic's schema matters.
+    /// The client for looking up the topic's schema. It is kept only until the first line has shown whether that is needed.
     client: Option<Client<OsEnv>>,
     partitions: usize,
     has_shown_plan: bool,
@@ -40,7 +43,7 @@ pub(super) struct InputRecords<'a> {
     stop_sampling_at: Option<MonoTime>,
     has_warned_of_unused: bool,
     text: TextInput,
-    /// It takes the place of `text` for CSV and JSON, and `number` then counts its rows.
+    /// The loader for CSV and JSON input. If it is set, `text` is unused, and `number` counts rows instead of lines.
     table: Option<TableLoader>,
     progress: Option<ProgressLine>,
     /// Number of records that were taken.
@@ -51,12 +54,12 @@ pub(super) struct InputRecords<'a> {
     /// Number of lines that were taken.
     number: u64,
     lines: VecDeque<Vec<u8>>,
-    /// With a schema, a value may span lines. It begins in the line `first_number`.
+    /// The JSON value that is being collected: with a schema, a value may span several lines. It begins in line `first_number`.
     document: OpenDocument,
     first_number: u64,
     /// The items of an array that are not taken yet: the line, the position and the text of each.
     items: VecDeque<(u64, usize, Vec<u8>)>,
-    /// Kept if [`InputRecords::read`] is cancelled, so that no input is lost.
+    /// The read that is in progress. It is kept if [`InputRecords::read`] is cancelled, so that no input is lost.
     read: Option<InputRead<'a>>,
     has_ended: bool,
 }
@@ -245,7 +248,7 @@ impl<'a> InputRecords<'a> {
         self.count
     }
 
-    /// Removes the progress from the terminal, and tells what the loader has guessed.
+    /// Removes the progress line from the terminal, and prints the loader's notes on what it has guessed about the input.
     pub(super) fn finish(&mut self) {
         self.progress = None;
         for note in self.table.take().iter().flat_map(TableLoader::notes) {
@@ -308,7 +311,7 @@ impl<'a> InputRecords<'a> {
 
     fn record(&mut self, text: &[u8]) -> Result<ProducerRecord, String> {
         let record = record(text, &self.separator, self.topic, self.flags)?;
-        // The lines of one file look alike, so a few of them are enough.
+        // Check only the first lines for ignored fields, because the lines of one file usually have the same fields.
         if self.flags.input == Input::Jsonl
             && !self.has_warned_of_unused
             && self.count < CHECKED_LINES_MAX
@@ -325,7 +328,7 @@ impl<'a> InputRecords<'a> {
         self.completed(record)
     }
 
-    /// Applies the flags and the schemas. A dry run shows the record as it is before its schemas.
+    /// Applies the flags to a record, and encodes it with the schemas. A dry run shows the record as it is before the encoding.
     fn completed(&mut self, mut record: ProducerRecord) -> Result<ProducerRecord, String> {
         let flags = self.flags;
         record.value.take_if(|value| flags.null && value.is_empty());
@@ -367,7 +370,8 @@ fn preview(record: &ProducerRecord) -> String {
     format!("{}{value}\n", key.unwrap_or_default())
 }
 
-/// The default of `socket.request.max.bytes`, less room for the request. A broker hangs up on a larger one, without a reason.
+/// The maximum record size: the default of `socket.request.max.bytes`, minus room for the rest of the request. A broker closes the
+/// connection on a larger request, without an error message.
 const RECORD_BYTES_MAX: usize = (100 << 20) - (64 << 10);
 
 fn fitting(record: ProducerRecord) -> Result<ProducerRecord, String> {
@@ -392,7 +396,7 @@ fn split(line: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     line.split(|byte| *byte == b'\r').map(<[u8]>::to_vec)
 }
 
-/// A backslash that begins no escape stands for itself.
+/// Resolves the escape sequences in the key separator. If the text has an invalid one, the whole text is taken literally.
 fn separator(text: &str) -> Vec<u8> {
     crate::template::unescaped(text).unwrap_or_else(|_| text.into())
 }

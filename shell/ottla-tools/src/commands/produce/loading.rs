@@ -1,4 +1,4 @@
-//! Sends the rows of a table, and says afterwards which of them the cluster has.
+//! Sends the rows of CSV or JSON input, and reports afterwards which rows the cluster has acknowledged.
 
 use ottla_client::{Delivery, Producer};
 use ottla_env::os::{OsEnv, shutdown_signal};
@@ -15,7 +15,7 @@ struct SentRows {
     /// The first and the last row that were given to the producer.
     span: Option<(u64, u64)>,
     acknowledged: u64,
-    /// Runs of rows in the span that were not acknowledged.
+    /// The ranges of row numbers within `span` that were not acknowledged.
     failed: Vec<(u64, u64)>,
     failure: Option<Failure>,
 }

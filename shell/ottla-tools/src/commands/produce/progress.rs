@@ -8,7 +8,7 @@ use ottla_env::MonoTime;
 use super::source::InputSource;
 
 pub(super) struct ProgressLine {
-    /// `None` for a pipe.
+    /// The size of the input in bytes. `None` for a pipe.
     total: Option<u64>,
     read: u64,
     next_at: MonoTime,
@@ -20,7 +20,7 @@ const BAR_WIDTH: usize = 30;
 const ERASE: &str = "\r\x1b[K";
 
 impl ProgressLine {
-    /// `None` unless a person watches, and does not type the input.
+    /// Returns `None` if standard error is not a terminal, or if the user is typing the input.
     pub(super) fn new(source: &InputSource, now: MonoTime) -> Option<ProgressLine> {
         (std::io::stderr().is_terminal() && !source.is_typed()).then(|| ProgressLine {
             total: source.bytes,

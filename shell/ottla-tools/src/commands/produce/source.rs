@@ -14,14 +14,14 @@ use crate::commands::{CommandResult, Failure};
 pub(super) struct InputSource {
     /// `None` for standard input.
     file: Option<Arc<Mutex<dyn Read + Send>>>,
-    /// `None` for a pipe.
+    /// The size of the input in bytes. `None` for a pipe.
     pub(super) bytes: Option<u64>,
 }
 
 const PIECE_BYTES: usize = 64 << 10;
 
 impl InputSource {
-    /// `-` is standard input too.
+    /// Opens the file, or standard input if there is no path or the path is `-`.
     pub(super) fn open(path: Option<&Path>) -> CommandResult<InputSource> {
         let path = path.filter(|path| *path != Path::new("-"));
         let found = path.unwrap_or(Path::new("/dev/stdin")).metadata().ok();

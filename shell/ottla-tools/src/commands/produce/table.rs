@@ -65,10 +65,10 @@ pub(super) struct TableFlags {
 }
 
 impl TableFlags {
-    /// `format` is `None` for lines, which need no loader.
+    /// Returns the options for reading the input as a table. `format` is `None` if the input is read line by line.
     ///
     /// # Errors
-    /// A flag would have no effect, so the records would not be what the user wants.
+    /// Fails if a flag would have no effect, because the records would then not be what the user wants.
     pub(super) fn options(
         &self,
         format: Option<TableFormat>,

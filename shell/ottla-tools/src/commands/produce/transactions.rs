@@ -107,7 +107,7 @@ async fn fill(
     flags: &Produce,
 ) -> CommandResult<FillEnd> {
     let mut count = 0;
-    // The time begins with the first record.
+    // The time limit of a transaction starts with its first record.
     let mut deadline: Option<MonoTime> = None;
     loop {
         while let Some(record) = input.next() {
@@ -147,7 +147,8 @@ async fn fill(
     }
 }
 
-/// Finds out whether a transaction was committed after all. Otherwise fails and says what was.
+/// Handles a failed commit. If its outcome is unknown, this asks whether the transaction was committed after all. If it was not,
+/// this fails and tells the user how much of the input is committed.
 async fn resolve(
     writer: &mut TransactionWriter<OsEnv>,
     error: CommitError,

@@ -1,4 +1,5 @@
-//! Reads the records that dead letters point to.
+//! Reads the original records of dead letters. A dead letter names the topic, partition and offset of the record that failed, and
+//! need not contain a copy of it.
 
 use std::time::Duration;
 
@@ -17,9 +18,9 @@ use super::super::CommandResult;
 pub(super) struct OriginalRecords {
     client: Client<OsEnv>,
     consumer: Consumer<OsEnv>,
-    /// The records of the last poll, in order. Dead letters often point to neighbours.
+    /// The records of the last poll, in order. They are cached because consecutive dead letters often point to adjacent records.
     recent: Vec<ConsumedRecord>,
-    /// The headers of the last fetch of dead letters.
+    /// The batch headers from the last fetch of the dead-letter topic.
     dead_letter_batches: Vec<(TopicPartition, BatchHeader)>,
 }
 
@@ -62,8 +63,8 @@ impl OriginalRecords {
         }
     }
 
-    /// Whether a mirror has copied this letter, so that its offset is one of another cluster. A mirror writes in
-    /// transactions, and a broker never does.
+    /// Whether this dead letter was mirrored from another cluster, so that the offset in it refers to that cluster. It is
+    /// recognized by its batch: a mirror writes in transactions, and a broker never does.
     pub(super) async fn is_mirrored(
         &mut self,
         dead_letter: &ConsumedRecord,
@@ -105,8 +106,8 @@ impl OriginalRecords {
             .then(|| record.clone())
     }
 
-    /// Whether the log has no such offset. A fetch does not prove it: a new leader's high watermark may lag, and only
-    /// ListOffsets waits for it.
+    /// Whether the offset is outside the partition's log. A fetch cannot prove that, because a new leader's high watermark may lag.
+    /// ListOffsets waits until the high watermark has caught up.
     async fn is_outside(&self, partition: &TopicPartition, offset: i64) -> Result<bool, Error> {
         let admin = Admin::new(self.client.clone());
         let find = async |spec| {

@@ -1,4 +1,4 @@
-//! `ottla queue push`: posts each committed record to a URL, and acknowledges the record by the receiver's answer.
+//! `ottla queue push`: posts each committed record to a URL, and acknowledges the record according to the HTTP response.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ pub(super) async fn run(env: OsEnv, flags: &PushFlags) -> CommandResult {
     {
         return Err(Failure::Input(format!("process {parent} is not the parent of this process")));
     }
-    // A mistake in the flags must not leave a group behind.
+    // Check the flags first, so that a mistake in them does not leave a newly configured group behind.
     let receiver = Receiver::new(env.clone(), flags)?;
     let admin = Admin::new(flags.connection.connect(env).await?);
     let payloads = PayloadBuilder::new(admin.client().clone(), flags)?;
@@ -88,7 +88,8 @@ pub(super) async fn run(env: OsEnv, flags: &PushFlags) -> CommandResult {
     result
 }
 
-/// Gives the group `read_committed`, dead letters, a back-off and ten deliveries, unless it has settings of its own for them.
+/// Configures the share group with `read_committed`, a dead-letter topic, a back-off and a limit of ten delivery attempts. Settings
+/// that the group already has are kept.
 async fn prepare(admin: &Admin<OsEnv>, flags: &PushFlags) -> CommandResult<PreparedQueue> {
     let topic = Str::from(&flags.topic);
     let group = Str::from(flags.group.clone().unwrap_or_else(|| format!("{topic}-push")));
@@ -115,7 +116,8 @@ impl JobKind for RequestJobs {
     const NAME: &'static str = "requests";
 
     fn start(&self, record: &LockedRecord) -> impl Future<Output = JobOutcome> + Send + 'static {
-        // With the topic's id, a retry has the same webhook-id, and a topic that was created again has new ones.
+        // The webhook-id is the same for each retry of a record. It contains the topic id, so that a re-created topic gives new
+        // ids.
         let id = format!("msg_{}_{}_{}", record.topic_id(), record.partition, record.offset);
         let record = ConsumedRecord::clone(record);
         let receiver = Arc::clone(&self.receiver);

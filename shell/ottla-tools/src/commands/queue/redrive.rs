@@ -1,4 +1,5 @@
-//! `ottla queue redrive`: sends dead letters back. A consumer group keeps the place in the dead letters' topic.
+//! `ottla queue redrive`: sends dead letters (records that a share group has given up) back to their original topic. A consumer
+//! group stores how far the dead-letter topic has been processed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,7 @@ pub struct RedriveFlags {
     pub(super) connection: ClusterFlags,
 }
 
-/// The broker's headers of a dead letter begin with this (KIP-1191).
+/// The prefix of the headers that the broker adds to a dead letter (KIP-1191).
 const DEAD_LETTER_HEADER: &str = "__dlq.errors.";
 /// The broker may write a dead letter twice. At most this many original offsets are remembered to skip such duplicates.
 const ORIGINS_MAX: usize = 1_000_000;
@@ -223,7 +224,8 @@ impl Redriver<'_> {
         }
         let has_headers =
             dead_letter.headers.iter().any(|(key, _)| !key.starts_with(DEAD_LETTER_HEADER));
-        // Kafka copies no headers. An original that differs from the copy is from a new topic of the same name.
+        // Apache Kafka does not copy a record's headers into the dead letter, so read the original for them. If the original
+        // differs from the copy, it belongs to a newer topic with the same name.
         let original = match has_copy && has_headers {
             true => None,
             false => self.originals.read(&partition, offset).await?,
@@ -246,7 +248,7 @@ impl Redriver<'_> {
         let (topic, partition) = match &self.flags.topic {
             Some(topic) => (Str::from(topic), None),
             None => {
-                // The producer would create a topic that was deleted.
+                // Check that the topic exists, because the producer would otherwise auto-create a deleted topic.
                 let cluster = self
                     .admin
                     .client()

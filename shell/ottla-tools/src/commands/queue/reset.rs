@@ -35,7 +35,7 @@ pub struct ResetFlags {
 pub(super) async fn run(admin: Admin<OsEnv>, flags: &ResetFlags) -> CommandResult {
     let name = Str::from(&flags.group);
     let members = match admin.describe_share_group(&name).await {
-        // With topics, the command prepares a group that no worker has used yet.
+        // If topics are given, the group need not exist: the command then prepares a group that no worker has used yet.
         Err(error)
             if error.code() == Some(ErrorCode::GroupIdNotFound) && !flags.topics.is_empty() =>
         {

@@ -1,4 +1,5 @@
-//! Reads the settings of a worker's group, and sets its back-off and its dead letters.
+//! Reads and changes the settings of a worker's share group: its back-off between delivery attempts, its isolation level, its
+//! delivery limit and its dead-letter topic.
 
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ const MESSAGE_BYTES_KEY: &str = "max.message.bytes";
 const HEADER_ROOM: i32 = 64 << 10;
 
 impl WorkerSettings {
-    /// `None` if the worker lacks the right.
+    /// Reads the group's settings. Returns `None` if the worker is not authorized to read them.
     pub(super) async fn read(admin: &Admin<OsEnv>, group: &Str) -> CommandResult<Option<Self>> {
         let entries = match admin.describe_configs(&Resource::Group(group.clone())).await {
             Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
@@ -38,7 +39,8 @@ impl WorkerSettings {
         };
         let delivery_limit = number_in(&entries, DELIVERY_LIMIT_KEY);
         let mut own = super::topic_overrides(entries);
-        // The worker must not report a record as dead-lettered if the brokers drop it.
+        // If the brokers write no dead letters, ignore the setting, so that the worker does not report a dropped record as
+        // dead-lettered.
         if setting(&own, DEAD_LETTER_KEY).is_some() && !supports_dead_letters(admin).await? {
             own.retain(|(key, _)| *key != DEAD_LETTER_KEY);
         }
@@ -50,7 +52,7 @@ impl WorkerSettings {
     }
 }
 
-/// Gives a new group a back-off, unless it has one. The worker can do without, so a refusal is only a warning.
+/// Gives a new group a back-off, unless it has one. The worker also runs without it, so a rejected change is only a warning.
 async fn set_usual_backoff(
     admin: &Admin<OsEnv>,
     group: &Str,
@@ -84,7 +86,7 @@ pub(super) async fn set_usual_isolation(
     set_if_missing(admin, group, settings, "share.isolation.level", "read_committed", risk).await
 }
 
-/// Raises a new group's limit of deliveries from five to ten, which is the most that brokers allow by default.
+/// Raises a new group's delivery count limit from five to ten, which is the maximum that brokers allow by default.
 pub(super) async fn set_ten_deliveries(
     admin: &Admin<OsEnv>,
     group: &Str,
@@ -94,7 +96,8 @@ pub(super) async fn set_ten_deliveries(
     set_if_missing(admin, group, settings, DELIVERY_LIMIT_KEY, "10", risk).await
 }
 
-/// The worker can do without the setting, so a refusal is only a warning that names the `risk`.
+/// Sets a key of the group unless it is set already. The worker also runs without it, so a rejected change only causes a warning
+/// that names the `risk`.
 async fn set_if_missing(
     admin: &Admin<OsEnv>,
     group: &Str,
@@ -140,7 +143,7 @@ pub(super) async fn choose_backoff(
     }
 }
 
-/// Carries out `--dead-letters`. It changes nothing if the group has such a topic already, and no other is named.
+/// Applies `--dead-letters`. It changes nothing if the group already has a dead-letter topic and the flag names no other one.
 pub(super) async fn set_dead_letters(
     admin: &Admin<OsEnv>,
     (group, source): (&Str, &Str),
@@ -155,7 +158,7 @@ pub(super) async fn set_dead_letters(
     }
     if let Some(known) = known.as_ref().filter(|known| named.is_none_or(|named| named == &***known))
     {
-        // A migration copies the group's setting, and may leave its topic behind.
+        // Check that the dead-letter topic exists. A move to another cluster may copy the group's setting without the topic.
         match admin.client().topics(std::slice::from_ref(known), false).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
             _ => return Ok(()),
@@ -177,7 +180,8 @@ pub(super) async fn set_dead_letters(
         Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
             let change = set(pair(TAKES_DEAD_LETTERS_KEY, "true"));
             let resource = Resource::Topic(topic.clone());
-            // Another group's worker may have made the topic, and this one may lack the right to alter it.
+            // Alter the topic only if necessary. Another group's worker may have created it, and this worker may not be allowed to
+            // alter it.
             let entries = admin.describe_configs(&resource).await.unwrap_or_default();
             if value_in(&entries, TAKES_DEAD_LETTERS_KEY).is_none_or(|value| *value != "true") {
                 admin.alter_configs(&resource, &[change], false).await?;
@@ -192,7 +196,7 @@ pub(super) async fn set_dead_letters(
     ];
     let (changes, group) = (changes.map(set), Resource::Group(group.clone()));
     match admin.alter_configs(&group, &changes, false).await {
-        // Apache Kafka does not know the last key.
+        // Apache Kafka does not know the last key in `changes`, so retry without it.
         Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {
             Ok(admin.alter_configs(&group, &changes[..2], false).await?)
         }

@@ -72,7 +72,7 @@ pub(in super::super) struct QueueReport {
     /// The numbers of held, waiting and retried records. Only Ottla's brokers report them.
     live: BTreeMap<TopicPartition, [u64; 3]>,
     settings: Vec<(Str, Str)>,
-    /// The topic, and its offsets that no redrive has passed. Other groups may use the topic too.
+    /// The dead-letter topic, and the number of its offsets that have not been redriven yet. Other groups may use the topic too.
     dead_letters: Option<(Str, Option<i64>)>,
 }
 
@@ -133,7 +133,7 @@ async fn live_counts(
         let reported =
             BTreeMap::from_iter(reported.iter().map(|one| ((one.topic_id, one.partition), one)));
         for (id, one) in partitions {
-            // A leader counts only while the group has a session with it.
+            // A partition's leader has these counts only while the group has a share session with it.
             let counts = reported.get(&(id, one.partition));
             live.extend(
                 counts.map(|counts| (one.clone(), [counts.held, counts.waiting(), counts.retried])),

@@ -1,4 +1,4 @@
-//! Sets the first offsets of a worker's group, and checks whether the group has finished.
+//! Sets the start offsets of a worker's share group, and checks whether the group has processed all records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,8 +13,8 @@ use super::super::{CommandResult, Failure, consume};
 use super::setup::WorkerSettings;
 use crate::output::{self, escape_control};
 
-/// Gives the group a start offset in each partition where it has none. Kafka's default would skip the records that wait
-/// already. Returns whether partitions that the broker starts later shall begin at their first record.
+/// Gives the group a start offset in each partition where it has none, because Kafka's default would skip the records that are
+/// already in the topic. Returns whether partitions that the broker initializes later should begin at their first record.
 pub(super) async fn set_missing(
     admin: &Admin<OsEnv>,
     (group, topic): (&Str, &Str),
@@ -25,7 +25,8 @@ pub(super) async fn set_missing(
     if missing.is_empty() {
         return Ok(true);
     }
-    // A partition that was added since the group began has no old records to skip.
+    // The requested start position applies only if the group is new to this topic. A partition that was added later has no old
+    // records to skip.
     let is_new = missing.len() == partitions(admin, topic).await?.len();
     let from = from.filter(|_| is_new);
     match settings {
@@ -46,7 +47,8 @@ pub(super) async fn set_missing(
     let (from, now_ms) = (from.unwrap_or(Position::Beginning), admin.client().env().wall_ms());
     let mut starts =
         position::find(admin, &missing, from, Isolation::ReadUncommitted, now_ms).await?;
-    // The search waits for leaders. Another worker may have come and gone meanwhile, and its progress must stay.
+    // Finding the offsets may have waited for leaders. Check again, so that the progress that another worker has made in the
+    // meantime is not overwritten.
     let missing = BTreeSet::from_iter(without_start(admin, group, topic).await?);
     starts.retain(|one, _| missing.contains(one));
     if starts.is_empty() {
@@ -54,7 +56,7 @@ pub(super) async fn set_missing(
     }
     match admin.set_share_group_offsets(group, &starts).await {
         Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
-            // Usually another worker has started at the same moment, and has set them.
+            // Usually the cause is that another worker started at the same moment and has already set the start offsets.
             if without_start(admin, group, topic).await?.is_empty() {
                 return Ok(true);
             }
@@ -104,7 +106,7 @@ pub(super) async fn is_finished(
     Ok(doubtful.iter().all(|(one, start)| *start >= ends[one]))
 }
 
-/// Fails if the topic that had this id is deleted. A broker that lags may not know a new topic, so it asks twice.
+/// Fails if the topic with this id has been deleted. It asks twice, because a lagging broker may not know a new topic yet.
 pub(super) async fn require_topic(
     admin: &Admin<OsEnv>,
     topic: &Str,

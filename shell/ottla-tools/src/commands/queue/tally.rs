@@ -1,4 +1,4 @@
-//! Counts the answers of a worker, and reports the records that were given up.
+//! Counts the acknowledgements of a worker by their result, and reports the records that the share group has given up.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ pub(super) struct AckTally {
     released: u64,
     pub(super) rejected: u64,
     unconfirmed: u64,
-    /// Records that failed at their last delivery.
+    /// The number of records that failed at their last allowed delivery attempt.
     pub(super) given_up: u64,
     /// Partition and offset of the records that are being released after their last delivery attempt.
     last_attempts: BTreeSet<(i32, i64)>,

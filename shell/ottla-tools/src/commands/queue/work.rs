@@ -63,7 +63,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult
     worker::run(admin, queue, &flags.worker, &jobs).await
 }
 
-/// Makes the settings of the group that the flags ask for.
+/// Applies the share group settings that the flags ask for.
 async fn prepare(admin: &Admin<OsEnv>, flags: &WorkFlags) -> CommandResult<PreparedQueue> {
     let topic = Str::from(&flags.topic);
     let group = Str::from(flags.group.clone().unwrap_or_else(|| format!("{topic}-workers")));

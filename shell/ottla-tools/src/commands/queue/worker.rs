@@ -1,9 +1,9 @@
-//! The loop of `queue work` and `queue push`: takes records of a share group, runs a job for each, renews their locks, and
-//! acknowledges them.
+//! The loop of `queue work` and `queue push`: acquires records of a share group, runs a job for each, renews their locks, and
+//! acknowledges them. A job is one run of the user's command, or one HTTP request.
 //!
-//! A release costs a record one of its deliveries. If the worker released records while the service behind its jobs is down, a
-//! short outage would use up all deliveries of all records. So it keeps those records locked, takes no new ones, and retries one of
-//! them from time to time.
+//! Releasing a record uses up one of its delivery attempts. If the worker released records during an outage of the service that the
+//! jobs need, a short outage would use up all attempts of all records. So the worker keeps those records locked, acquires no new
+//! ones, and retries one job from time to time. That job is called the probe.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -53,11 +53,11 @@ pub(super) struct WorkerFlags {
     num: Option<usize>,
 }
 
-/// A share group and its topic, after the worker has made the group's settings.
+/// A share group and its topic, after the worker has configured the group.
 pub(super) struct PreparedQueue {
     pub(super) group: Str,
     pub(super) topic: Str,
-    /// `None` if the worker may not read them.
+    /// The group's settings, or `None` if the worker is not authorized to read them.
     pub(super) settings: Option<WorkerSettings>,
 }
 
@@ -120,7 +120,7 @@ struct Worker<'a, J> {
     topic: Str,
     /// The id that the topic had when the worker started.
     topic_id: Uuid,
-    /// `None` if the worker may not read them.
+    /// The group's settings, or `None` if the worker is not authorized to read them.
     settings: Option<WorkerSettings>,
     settings_at: MonoTime,
     consumer: ShareConsumer<OsEnv>,
@@ -137,7 +137,7 @@ struct Worker<'a, J> {
     /// The deliveries that count towards `-n`.
     taken: usize,
     renew_at: MonoTime,
-    /// The worker takes no more records, and has left its partitions to the other members.
+    /// Whether the worker has unsubscribed, so that it gets no more records and the other members take over its partitions.
     has_left: bool,
     tally: AckTally,
     /// The result of the command. Once it is set, no job starts.
@@ -190,7 +190,7 @@ impl<J: JobKind> Worker<'_, J> {
         }
     }
 
-    /// The number of jobs that may start now. During an outage only the probe may.
+    /// The number of jobs that may start now. During an outage, only the one job that probes the service may start.
     fn free_slots(&self) -> usize {
         let free = usize::from(self.flags.jobs).saturating_sub(self.running.len());
         match &self.outage {
@@ -223,7 +223,7 @@ impl<J: JobKind> Worker<'_, J> {
         }
     }
 
-    /// Commits, or takes records. It may be cancelled at any moment.
+    /// Runs one step of the loop: sends acknowledgements, or polls for records. It is safe to cancel at any moment.
     async fn step(&mut self) -> CommandResult<()> {
         let outcomes = self.consumer.take_ack_outcomes();
         self.count(&outcomes);
@@ -240,7 +240,7 @@ impl<J: JobKind> Worker<'_, J> {
             self.has_left = false;
             self.consumer.subscribe([&self.topic]);
         }
-        // The poll sends the acknowledgements. A commit would wait for a leader that hangs.
+        // The poll also sends the acknowledgements. A separate commit would block if one leader hangs.
         let is_idle = !self.has_records();
         let wait = if is_idle && !self.flags.exit { IDLE_POLL } else { BUSY_POLL };
         let polled = self.consumer.poll_up_to(free, wait).await;
@@ -264,7 +264,8 @@ impl<J: JobKind> Worker<'_, J> {
         if self.outage.is_none() {
             return std::future::pending().await;
         }
-        // A fetch may have been under way when the outage began. Unless its records are renewed too, they lose a delivery.
+        // A fetch may have been in flight when the outage began. The locks of its records must be renewed too, or each of them
+        // would lose a delivery attempt.
         let mut arrived = self.consumer.take_arrived();
         for record in arrived.split_off(self.records_left().min(arrived.len())) {
             self.release(record, "this worker stops");
@@ -286,7 +287,8 @@ impl<J: JobKind> Worker<'_, J> {
         if !std::mem::replace(&mut self.has_left, true) {
             self.consumer.unsubscribe();
         }
-        // A fetch may have been under way. An error concerns only records that this worker does not want.
+        // Release the records of a fetch that was still in flight. Errors are ignored, because the worker does not want those
+        // records.
         for record in self.consumer.poll(IDLE_POLL).await.unwrap_or_default() {
             self.release(record, "this worker stops");
         }
@@ -323,14 +325,15 @@ impl<J: JobKind> Worker<'_, J> {
         self.plan_renewal();
     }
 
-    /// A third of the lock's time leaves room for one renewal that is slow.
+    /// Schedules the next renewal of the locks after a third of the lock duration, which leaves time for one slow renewal.
     fn plan_renewal(&mut self) {
         const USUAL_LOCK: Duration = Duration::from_secs(30);
         self.renew_at = self.env.now() + self.consumer.lock_duration().unwrap_or(USUAL_LOCK) / 3;
     }
 }
 
-/// The wait of a poll. An acknowledgement waits for the fetch before it, so the wait is short while jobs run.
+/// The poll timeout while no job runs. It is shorter while jobs run, because an acknowledgement has to wait for the fetch that is
+/// in flight.
 const IDLE_POLL: Duration = Duration::from_millis(500);
 const BUSY_POLL: Duration = Duration::from_millis(100);
 /// The time limit of a request that only improves a message.

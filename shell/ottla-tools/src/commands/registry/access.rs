@@ -17,12 +17,12 @@ use crate::commands::{ClusterFlags, CommandResult, Failure, login};
 
 pub(in crate::commands) struct RegistryClient {
     pub(super) env: OsEnv,
-    /// Tried in order, until one takes a connection.
+    /// The registry's addresses. They are tried in order until one accepts a connection.
     pub(super) addresses: Vec<RegistryAddress>,
     pub(super) tls: Option<ClientTls>,
     pub(super) login: RegistryLogin,
     pub(in crate::commands) timeout: Duration,
-    /// The address is the default one: the user has named none, and the command has not asked a broker yet.
+    /// Whether the address is only the default, because the user has named none and the command has not asked a broker yet.
     pub(super) is_guessed: bool,
     pub(super) bootstrap: String,
     settings: BTreeMap<String, String>,
@@ -34,7 +34,8 @@ pub(super) enum RegistryLogin {
     /// The value of the header Authorization.
     Header(String),
     Bearer(Box<BearerLogin>),
-    /// The client's file has a login for Kafka that must not travel in the clear.
+    /// The client's properties file has Kafka credentials, but they are not sent, because the connection to the registry is not
+    /// encrypted.
     Withheld,
 }
 
@@ -193,7 +194,8 @@ impl RegistryAddress {
     }
 }
 
-/// Confluent's clients take their keys with this prefix, and many of them also without it.
+/// Looks up a registry setting. Confluent's clients take their keys with the prefix `schema.registry.`, and many keys also without
+/// it.
 fn setting(settings: &BTreeMap<String, String>, key: &str) -> Option<String> {
     let own = settings.get(&format!("schema.registry.{key}"));
     own.or(settings.get(key).filter(|_| key != "url")).map(|value| value.trim().to_owned())
@@ -222,7 +224,8 @@ impl RegistryLogin {
         let security =
             login::security(|key| settings.get(key).map(|value| value.trim().to_owned()))
                 .map_err(Failure::Input)?;
-        // Without TLS, PLAIN and OAUTHBEARER show their secret to the network anyway.
+        // Send the Kafka credentials to the registry only if nobody can read the request, or if Kafka's own connection exposes them
+        // anyway, as PLAIN and OAUTHBEARER do without TLS.
         let (login, is_shown) = match (security.login, security.token) {
             (Some(Login { mechanism, user, password }), _) => {
                 (basic(&format!("{user}:{password}")), mechanism == LoginMechanism::Plain)

@@ -1,4 +1,4 @@
-//! One request to the registry. It follows no redirect, so a login goes nowhere else.
+//! Sends one request to the schema registry. It follows no redirects, so that credentials never go to another server.
 
 use std::io;
 
@@ -41,7 +41,7 @@ impl RegistryClient {
         }
     }
 
-    /// Goes on to the next address only while nothing was sent, so that no change is made twice.
+    /// Tries the addresses in order. It moves on to the next one only if nothing was sent yet, so that no change is applied twice.
     async fn ask_first_reachable(
         &self,
         (method, path): (&Method, &str),

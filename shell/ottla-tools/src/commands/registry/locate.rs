@@ -17,17 +17,18 @@ use crate::output;
 
 /// A command that needs only the registry waits this long for the brokers.
 const BROKER_WAIT_MAX: Duration = Duration::from_secs(3);
-/// Most brokers that are asked for their HTTP address.
+/// The maximum number of brokers that are asked for their HTTP address.
 const BROKERS_MAX: usize = 5;
 
 impl RegistryClient {
-    /// For a command that has no connection to the brokers. A command that `changes` schemas needs more certainty.
+    /// Finds the registry for a command that has no connection to the brokers yet. If the command `changes` schemas, it checks more
+    /// strictly that the registry belongs to the intended cluster.
     pub(in crate::commands) async fn located(
         self,
         flags: &ClusterFlags,
         changes: bool,
     ) -> CommandResult<Self> {
-        // A URL from a variable or a file may belong to another cluster than the one of the flag.
+        // A registry URL from a variable or a file may belong to another cluster than the one that `-b` names.
         let needs_brokers = self.is_guessed || changes && flags.bootstrap.is_some();
         if !needs_brokers {
             return Ok(self);
@@ -37,7 +38,7 @@ impl RegistryClient {
         match brief.connect(self.env.clone()).await {
             Ok(client) if self.is_guessed => self.located_by(&client).await,
             Ok(client) => match self.check_cluster(&client).await {
-                // Not every registry names its cluster.
+                // Fail only if the registry names another cluster. Not every registry reports its cluster id.
                 Ok(Some(other)) => Err(Failure::Other(format!(
                     "{other}; nothing was changed. Name the right registry, or leave out -b"
                 ))),

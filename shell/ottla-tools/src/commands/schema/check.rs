@@ -127,7 +127,7 @@ impl SchemaFileCheck {
     }
 }
 
-/// As in the registry, a flaw that the latest version has too is allowed.
+/// Returns the flaws of the new schema. As in the registry, a flaw is allowed if the latest version has it too.
 fn flaws(new: &ParsedSchema, latest: Option<&ParsedSchema>) -> Vec<String> {
     let old = latest.map(ParsedSchema::flaws).unwrap_or_default();
     let own = new.flaws().into_iter().filter(|flaw| !old.contains(flaw));

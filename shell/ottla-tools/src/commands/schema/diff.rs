@@ -127,7 +127,8 @@ impl SchemaDiff {
     }
 }
 
-/// The changes in the unified format. `TextDiff` would compile all its algorithms for each of its kinds of line (ADR 31).
+/// Formats the changes as a unified diff. It avoids the library's `TextDiff`, which would compile all diff algorithms for each of
+/// its line types and so enlarge the binary (ADR 31).
 #[expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,

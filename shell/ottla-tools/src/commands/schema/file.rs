@@ -51,7 +51,7 @@ impl SchemaFileFlags {
         })
     }
 
-    /// Parses the file without a registry. `imports` has names and texts.
+    /// Parses the file without a registry. `imports` has the name and the text of each schema that the file refers to.
     pub(super) fn parsed(
         &self,
         path: &Path,
@@ -98,7 +98,8 @@ fn read_text(path: &Path) -> CommandResult<String> {
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-/// Avro schemas live in `.json` files too, and some texts are valid in both languages.
+/// Guesses the schema format from the file's name and content. The extension is not enough: Avro schemas are stored in `.json`
+/// files too, and some texts are valid both as Avro and as JSON Schema.
 fn guessed_format(path: &Path, text: &str) -> Option<SchemaFormat> {
     match path
         .extension()
@@ -111,7 +112,7 @@ fn guessed_format(path: &Path, text: &str) -> Option<SchemaFormat> {
         _ => {}
     }
     let Ok(json) = serde_json::from_str::<Value>(text) else {
-        // The parser of the likely type names the fault, with its line and column.
+        // Choose the most likely format, so that its parser reports the syntax error with its line and column.
         let begins = |word| text.lines().any(|line| line.trim_start().starts_with(word));
         return match () {
             () if ["syntax", "edition", "message "].into_iter().any(begins) => {

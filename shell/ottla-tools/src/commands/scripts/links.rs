@@ -44,7 +44,7 @@ pub fn run(command: &ScriptsCommand) -> Exit {
     }
 }
 
-/// kcat is left out: it is no part of Kafka, and a link would hide an installed one.
+/// Returns the script names to link. kcat is left out, because it is not part of Kafka and a link would hide an installed kcat.
 fn names() -> Vec<&'static str> {
     let names = SCRIPTS.iter().map(|script| script.name()).filter(|name| *name != "kcat");
     let mut names: Vec<_> = names.chain(NODE_SCRIPTS.iter().map(|(name, _)| *name)).collect();

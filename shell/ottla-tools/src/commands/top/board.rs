@@ -7,7 +7,7 @@ pub(super) struct Dashboard {
     pub(super) health: String,
     pub(super) tone: TextTone,
     pub(super) totals: String,
-    /// Bytes in a second, in and out, the oldest first.
+    /// The bytes per second in and out at each reading, the oldest first.
     pub(super) history: Vec<[f64; 2]>,
     pub(super) warnings: Vec<String>,
     pub(super) lists: Vec<DashboardTable>,
@@ -18,7 +18,7 @@ pub(super) struct Dashboard {
 pub(super) struct DashboardTable {
     pub(super) name: &'static str,
     pub(super) header: &'static [&'static str],
-    /// The first columns have texts, the others numbers.
+    /// The number of leading columns that contain text. The remaining columns contain numbers.
     pub(super) text_columns: usize,
     pub(super) rows: Vec<DashboardRow>,
 }
@@ -45,7 +45,7 @@ impl Dashboard {
     }
 }
 
-/// At most four digits and a prefix: `0.5`, `950`, `12.3k`.
+/// Formats a number with at most four digits and an SI prefix: `0.5`, `950`, `12.3k`.
 pub(super) fn count(number: f64) -> String {
     let (mut number, mut prefixes) = (number, ["", "k", "M", "G", "T", "P", "E"].as_slice());
     while number >= 999.5 && prefixes.len() > 1 {

@@ -11,7 +11,7 @@ use ottla_protocol::ErrorCode;
 
 use super::board::{Dashboard, DashboardRow, DashboardTable, TextTone, byte_rate, count, span};
 
-/// A health check logs in at each node again, so it runs less often while all nodes answer.
+/// The time between two health checks while all nodes respond. It is long because each check authenticates at every node again.
 const HEALTH_PAUSE: Duration = Duration::from_secs(10);
 /// The rates are the mean over this many readings.
 const TRAFFIC_MAX: usize = 3;

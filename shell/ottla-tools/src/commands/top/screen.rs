@@ -11,10 +11,10 @@ use ratatui_core::widgets::Widget;
 use super::board::{Dashboard, DashboardTable, TextTone, byte_rate};
 use crate::output::escape_control;
 
-/// The part of the board that the user has chosen.
+/// The tab and the scroll position that the user has chosen.
 #[derive(Debug, Default)]
 pub(super) struct ScreenSelection {
-    /// 0 shows the beginning of all lists, another number the list with that number.
+    /// The selected tab. Tab 0 shows the first rows of all tables, and any other tab shows only the table with that number.
     tab: usize,
     first_row: usize,
 }
@@ -22,7 +22,8 @@ pub(super) struct ScreenSelection {
 const TABS: usize = 5;
 const PAGE_ROWS: isize = 20;
 const GAP: u16 = 2;
-/// On a narrower screen, a list with more columns keeps only its first and its last two.
+/// On a screen narrower than this, a table with more than `NARROW_COLUMNS_MAX` columns shows only its first column and its last
+/// two.
 const NARROW: u16 = 72;
 const NARROW_COLUMNS_MAX: usize = 5;
 /// Limit for the width of a column.
@@ -94,7 +95,7 @@ impl ScreenSelection {
     }
 }
 
-/// Short lists leave their room to the long ones.
+/// Draws the first rows of all tables. The space that short tables do not need goes to the long ones.
 fn all_lists(board: &Dashboard, mut area: Rect, buffer: &mut Buffer) {
     let heights = |rows_max: usize| {
         board.lists.iter().map(move |list| list.rows.len().clamp(1, rows_max) + 2)
@@ -118,7 +119,7 @@ fn table(list: &DashboardTable, first_row: usize, area: Rect, buffer: &mut Buffe
     let lines: Vec<(Vec<Span<'_>>, Style)> = std::iter::once(header).chain(rows).collect();
     let widths = (0..list.header.len()).map(|at| {
         let width = lines.iter().map(|(cells, _)| cells[at].width()).max().unwrap_or(0);
-        // Numbers keep their place while they change.
+        // Columns of numbers have a minimum width, so that the layout does not shift when the numbers change.
         let least = if at < list.text_columns {
             0
         } else if list.header[at].len() <= 3 {
@@ -148,7 +149,7 @@ fn table(list: &DashboardTable, first_row: usize, area: Rect, buffer: &mut Buffe
     }
 }
 
-/// Adds the gaps, and shortens the widest texts until the columns fit.
+/// Returns the column widths, including the space between columns. The widest text columns are shortened until all fit in `room`.
 fn fitted(wanted: &[u16], text_columns: usize, room: u16) -> Vec<u16> {
     let (texts, numbers) = wanted.split_at(text_columns);
     let widths = |text_max: u16| {

@@ -9,7 +9,7 @@ use ratatui_core::buffer::{Buffer, Cell};
 use ratatui_core::layout::Rect;
 use ratatui_core::style::{Color, Modifier};
 
-/// The terminal is as it was before when this is dropped.
+/// The terminal in full-screen mode. Dropping it restores the terminal's previous state.
 pub(super) struct FullScreen {
     displayed: Buffer,
 }

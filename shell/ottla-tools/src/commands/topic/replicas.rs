@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 struct ReplicaPlacer {
     racks: BTreeMap<i32, String>,
-    /// The brokers that take replicas, each with the number that it has: of this topic, and of all.
+    /// The brokers that can take new replicas, each with its number of replicas of this topic and its number of replicas in total.
     loads: BTreeMap<i32, (usize, usize)>,
 }
 
@@ -37,7 +37,8 @@ pub(super) async fn raise(
     let mut placer = ReplicaPlacer::new(admin, &topic).await?;
     let (mut last_printed, mut last_able) = (None, env.now());
     loop {
-        // In this order: a move that ends in between then counts as running, and is not planned again.
+        // List the reassignments before describing the topic. One that finishes in between then counts as running, and is not
+        // planned again.
         let mut moving = admin.list_reassignments().await?;
         moving.retain(|at, _| at.topic == *name);
         let topic = admin.describe_topic(name).await?;
@@ -83,7 +84,7 @@ pub(super) async fn raise(
     }
 }
 
-/// A move ends only when all replicas that stay are in sync, the old ones too.
+/// Whether the partition's reassignment is blocked. It finishes only when all target replicas are in sync, including the old ones.
 fn cannot_complete(partition: &Partition, removing: &[i32]) -> bool {
     partition.leader < 0 || partition.offline.iter().any(|id| !removing.contains(id))
 }
@@ -128,7 +129,8 @@ impl ReplicaPlacer {
         Err(Failure::Other(format!("{key} cannot get {count} replicas: {obstacle}")))
     }
 
-    /// The replicas with new ones at their end, so that the leader stays. Racks count first, then the topic's share.
+    /// Returns the replica list with new replicas appended, so that the preferred leader stays. Brokers are chosen by rack first,
+    /// and then by their number of replicas of this topic.
     fn extended(&mut self, replicas: &[i32], count: usize) -> Vec<i32> {
         let mut all = replicas.to_vec();
         while all.len() < count {

@@ -21,7 +21,7 @@ struct CatConsumer<'a> {
     call: &'a ScriptCall,
     admin: &'a OsAdmin,
     reader: ScriptReader<'a>,
-    /// `None` for the committed offsets.
+    /// The position at which to start reading. `None` means the group's committed offsets.
     start: Option<Position>,
     stop_ms: Option<i64>,
     /// The end of each partition at the time when it was first assigned.

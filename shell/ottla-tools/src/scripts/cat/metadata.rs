@@ -90,7 +90,7 @@ fn json(topic: &Topic) -> String {
     )
 }
 
-/// An error as librdkafka words those of metadata; empty without one.
+/// Formats a metadata error in librdkafka's words, between `before` and `after`. The result is empty if there is no error.
 fn error(before: &str, code: i16, after: &str) -> String {
     let name = ErrorCode::from_code_or_unknown(code)
         .name()

@@ -1,4 +1,4 @@
-//! A record as kcat prints it: by a format string or as JSON, with unpacked numbers.
+//! Prints a record as kcat does: by a format string or as JSON. With `-s`, binary numbers in keys and values are printed as text.
 
 use std::sync::Once;
 
@@ -14,11 +14,11 @@ use crate::scripts::layout::{joined, or, quoted};
 use crate::template::Template;
 
 pub(super) struct CatPrinter {
-    /// `None` for JSON.
+    /// The format string, or `None` if the output is JSON.
     template: Option<Template>,
     record_end: Vec<u8>,
     null: &'static [u8],
-    /// The letters of `-s`; a plain `s` copies the bytes.
+    /// The unpack format that `-s` gives for keys, with one letter per field. A plain `s` copies the bytes unchanged.
     key_format: String,
     value_format: String,
     loss_warning: Once,
@@ -107,7 +107,7 @@ impl CatPrinter {
         Ok(())
     }
 
-    /// kcat's JSON has no form for bytes that are not UTF-8.
+    /// Formats bytes as a JSON string. It warns once about invalid UTF-8, which kcat's JSON cannot represent.
     fn json(&self, bytes: &[u8]) -> String {
         if str::from_utf8(bytes).is_err() {
             self.loss_warning.call_once(|| {
@@ -118,7 +118,8 @@ impl CatPrinter {
     }
 }
 
-/// `None` if the bytes are too few, or too many for a `$`.
+/// Unpacks bytes into text by the format letters of `-s`. Returns `None` if there are too few bytes for the format, or if bytes are
+/// left where `$` demands the end.
 fn unpack(mut bytes: &[u8], letters: &str) -> Option<Vec<u8>> {
     let (mut out, mut is_little_endian) = (Vec::new(), false);
     for letter in letters.chars() {

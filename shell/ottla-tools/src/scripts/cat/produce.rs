@@ -71,7 +71,7 @@ async fn records(
     let topic = Str::from(flags.needed::<String>("t")?);
     let cluster = admin.client().topics(std::slice::from_ref(&topic), true).await?;
     let count = cluster.topic(&topic).map_or(0, |topic| topic.partitions.len()).max(1);
-    // A key must reach the same partition as with kcat, which hashes it otherwise than Java's clients do.
+    // A key must go to the same partition as with kcat, whose default hash differs from that of the Java client.
     let place: fn(Option<&[u8]>, usize) -> Option<i32> = match call
         .properties
         .text("partitioner")
@@ -124,7 +124,8 @@ pub(crate) fn partition_by_crc(key: &[u8], count: usize) -> i32 {
 fn split(unfinished: &mut Vec<u8>, piece: &[u8], end: &[u8]) -> ScriptOutcome<Vec<Vec<u8>>> {
     let mut found = Vec::new();
     for part in piece.split_inclusive(|byte| Some(byte) == end.last()) {
-        // Checked first: the buffer would double its size for the bytes beyond the limit.
+        // Check the limit before appending, because the buffer would otherwise double its capacity for bytes that are rejected
+        // anyway.
         if unfinished.len() + part.len() > LINE_BYTES_MAX {
             return fail(format!("a record is longer than {} MiB: check -D", LINE_BYTES_MAX >> 20));
         }

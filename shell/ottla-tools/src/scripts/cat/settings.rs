@@ -10,7 +10,7 @@ use crate::scripts::flags::ScriptFlags;
 use crate::scripts::layout::quoted;
 use crate::scripts::properties::ScriptProperties;
 
-/// librdkafka's name and Java's.
+/// The settings that have different names: each pair has librdkafka's name and the Java client's name.
 const RENAMED: [(&str, &str); 13] = [
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),

@@ -15,11 +15,11 @@ use crate::scripts::requests;
 pub(super) struct ConfiguredKind {
     name: &'static str,
     code: i8,
-    /// The source of a setting that was made for one resource of this kind: an index of [`SOURCES`].
+    /// The config source of a setting that is set on one resource of this kind, as an index into [`SOURCES`].
     source: i8,
 }
 
-/// `None` for the types of entities that have quotas.
+/// Returns the kind of resource for an entity type, or `None` for the entity types that have quotas instead of settings.
 pub(super) fn of(name: &'static str) -> Option<ConfiguredKind> {
     let (code, source) = match name {
         "topic" => (requests::TOPIC, 1),
@@ -57,7 +57,8 @@ impl ConfiguredKind {
             EntityChoice::All => self.names(call, admin).await?,
             EntityChoice::Default => vec![String::new()],
             EntityChoice::Named(name) => {
-                // A user may read one resource without the right to list them all.
+                // Ignore a failure to list the resources, because a user may be allowed to read one resource but not to list all of
+                // them.
                 if !shows_all
                     && self
                         .names(call, admin)
@@ -108,7 +109,7 @@ impl ConfiguredKind {
         Ok(())
     }
 
-    /// Only a node itself knows its settings and loggers.
+    /// Returns the admin client to ask about a resource. Only a node itself knows its own settings and loggers.
     async fn owner(
         &self,
         call: &ScriptCall,

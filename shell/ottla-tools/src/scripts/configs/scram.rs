@@ -53,7 +53,8 @@ pub(super) async fn alter(
     user: &str,
     changes: &KeyChanges<'_>,
 ) -> ScriptOutcome {
-    // Apache Kafka takes one change of a user in a request. All are checked before the first is sent.
+    // Apache Kafka accepts only one change per user in a request, so each change gets its own. All are validated before the first
+    // is sent.
     let all = changes.iter().map(|(key, value)| request(call, Str::copy_from(user), key, *value));
     for request in all.collect::<ScriptOutcome<Vec<_>>>()? {
         let answered = requests::ask(admin, Target::Controller, &request, |answer| {
@@ -112,5 +113,5 @@ fn credential(text: &str) -> Option<(u32, &str)> {
     (ITERATIONS..=ITERATIONS_MAX).contains(&count).then_some((count, password))
 }
 
-/// Brokers accept no more.
+/// The maximum number of SCRAM iterations that brokers accept.
 const ITERATIONS_MAX: u32 = 16_384;

@@ -13,7 +13,7 @@ use crate::scripts::properties::ScriptProperties;
 
 pub(crate) enum RecordFormatter {
     Fields(FieldFormat),
-    /// The commits in `__consumer_offsets`.
+    /// Formats the offset commits in `__consumer_offsets`.
     Offsets,
     Silent,
 }
@@ -161,7 +161,7 @@ fn unknown<T>(class: &str) -> ScriptOutcome<T> {
     fail(format!("Ottla cannot load the Java class {class}: use Kafka's own script for it"))
 }
 
-/// A commit as JSON, without a line end as in Kafka. Other records give no text.
+/// Formats an offset commit as JSON, without a line end, as Kafka does. Other records give an empty text.
 fn commit(record: &ConsumedRecord) -> Result<String, DecodeError> {
     let Some(key) = &record.key else { return Ok(String::new()) };
     let kind @ 0..=1 = coordinator_record::key_type(key)? else { return Ok(String::new()) };

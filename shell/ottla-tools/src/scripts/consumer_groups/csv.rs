@@ -9,7 +9,7 @@ use crate::scripts::layout::{escape_control, joined};
 pub(super) type PlannedOffset = (Option<String>, TopicPartition, i64);
 
 pub(super) fn line(cells: &[String]) -> String {
-    // Kafka's CSV library quotes long texts without looking at them.
+    // Kafka's CSV library quotes every text that is longer than this, whatever it contains.
     const PLAIN_MAX: usize = 24;
     let cells = cells.iter().map(|cell| {
         let is_plain =
@@ -32,7 +32,7 @@ pub(super) fn parse(path: &str, text: &str) -> ScriptOutcome<Vec<PlannedOffset>>
 }
 
 fn planned(line: &str) -> Option<PlannedOffset> {
-    // Spreadsheets end a line with a comma, and Kafka takes that.
+    // Spreadsheets may end a line with a comma, and Kafka accepts that.
     let line = line.trim_end().strip_suffix(',').unwrap_or(line);
     // Only the name of a group can contain a comma.
     let mut cells = line.rsplitn(4, ',').map(str::trim).map(|cell| {

@@ -160,7 +160,7 @@ fn members(group: &GroupDescription, epochs: Option<&DescribedGroup>, is_verbose
     table(&columns, &Vec::from_iter(rows))
 }
 
-/// `a:0,1;b:2`
+/// Formats an assignment as Kafka's script does: `a:0,1;b:2`.
 pub(crate) fn assignment<'a>(partitions: impl Iterator<Item = (&'a Str, i32)>) -> String {
     let mut topics: BTreeMap<&Str, BTreeSet<i32>> = BTreeMap::new();
     for (topic, index) in partitions {

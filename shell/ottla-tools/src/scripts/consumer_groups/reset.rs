@@ -35,7 +35,7 @@ pub(super) async fn run(
     if !flags.any(&["execute", "dry-run"]) {
         note("warning: nothing is changed without --execute.");
     }
-    // One metadata request loads the leaders for all plans.
+    // Fetch the metadata of all topics once, so that the partition leaders are known when each group's new offsets are looked up.
     admin.list_topics().await?;
     // All groups are planned first, so that a mistake in the flags changes none of them.
     let mut plans = Vec::new();
@@ -126,7 +126,7 @@ pub(crate) fn goal(call: &ScriptCall) -> ScriptOutcome<ResetTarget> {
     ))
 }
 
-/// A share group has its start offsets in place of committed ones.
+/// Calculates the new offsets of a group. For a share group, its start offsets take the place of committed offsets.
 pub(crate) async fn plan(
     call: &ScriptCall,
     admin: &OsAdmin,
@@ -185,7 +185,7 @@ pub(crate) async fn plan_for(
         let text = format!(
             "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset."
         );
-        // An export must stay a file that --from-file can read.
+        // With --export, the text goes to standard error, so that standard output stays a file that --from-file can read.
         if call.flags.has("export") { note(&text) } else { call.line(&text) }
     }
     Ok(moves.into_iter().map(|(partition, one)| (partition, one.after)).collect())

@@ -16,7 +16,8 @@ use crate::scripts::error::{ScriptOutcome, fail};
 use crate::scripts::layout::or;
 use crate::scripts::requests;
 
-/// Directories by partition, broker, and whether the replica is still moving there.
+/// The log directory of each replica. The key is the partition, the broker, and whether this is a future replica that is still
+/// being copied into the directory.
 pub(super) struct ReplicaDirectories(BTreeMap<(TopicPartition, i32, bool), Str>);
 
 impl ReplicaDirectories {

@@ -63,7 +63,8 @@ fn spread(brokers: &[(i32, Option<&str>)], factors: &[usize]) -> Vec<Vec<i32>> {
     let replicas =
         factors.iter().zip((0..count).cycle()).enumerate().map(|(number, (factor, leader))| {
             let mut chosen = vec![leader];
-            // The distance changes with each round, so that the partitions of a failed leader go to several brokers.
+            // The distance from the leader to its first follower changes with each pass over the brokers, so that the partitions of
+            // a failed leader go to several brokers.
             let first = leader + 1 + number / count % (count - 1).max(1);
             while chosen.len() < *factor {
                 let in_rack = |at: usize| {

@@ -11,13 +11,13 @@ use crate::scripts::layout::{joined, quoted};
 
 pub(super) type ReplicaPlan = BTreeMap<TopicPartition, PlannedReplicas>;
 
-/// There is one directory for each broker.
+/// The planned replicas of one partition. `directories` has one entry for each of the `brokers`.
 pub(super) struct PlannedReplicas {
     pub(super) brokers: Vec<i32>,
     pub(super) directories: Vec<String>,
 }
 
-/// The broker chooses the directory.
+/// The directory name which means that the broker chooses the log directory.
 pub(super) const ANY: &str = "any";
 
 impl PlannedReplicas {

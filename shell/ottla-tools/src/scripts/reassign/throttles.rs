@@ -32,7 +32,7 @@ pub(super) async fn set(
     }
     if let Some(rate) = between_brokers {
         let mut moves = ThrottledMoves::default();
-        // The lists replace those of the reassignments in progress, so they must cover them too.
+        // The new lists of throttled replicas replace the old ones, so they must also cover the reassignments that are in progress.
         for partition in plan.keys().chain(active.keys()) {
             let sources: Vec<i32> = match active.get(partition) {
                 Some(one) => {

@@ -34,7 +34,7 @@ pub(super) async fn run(
             }
             call.line(&state(admin, &group, is_verbose));
         } else if group.members.is_empty() {
-            // Kafka's script prints nothing either.
+            // For a group without members, Kafka's script prints nothing either.
         } else if call.flags.has("members") {
             call.line(&members(&group, is_verbose));
         } else {
@@ -109,7 +109,7 @@ fn members(group: &StreamsGroupDescription, is_verbose: bool) -> String {
     table(&columns, &Vec::from_iter(rows))
 }
 
-/// `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: 1:[1]; `
+/// Formats a member's tasks as Kafka's script does: `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: 1:[1]; `
 fn tasks(tasks: &StreamsTasks, prefix: &str) -> String {
     let roles = [("ACTIVE", &tasks.active), ("STANDBY", &tasks.standby), ("WARMUP", &tasks.warmup)];
     let roles = roles.into_iter().filter(|(_, list)| !list.is_empty()).map(|(role, list)| {

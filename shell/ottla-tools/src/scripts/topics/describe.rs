@@ -27,7 +27,7 @@ pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, topics: &[Topic]) 
     let (is_filtered, only_overrides) =
         (call.flags.any(&FILTERS), call.flags.has("topics-with-overrides"));
     let moves = match admin.list_reassignments().await {
-        // A user may describe topics without any right on the cluster.
+        // A user may be allowed to describe topics without any right on the cluster, so continue without the reassignments.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             BTreeMap::new()
         }
@@ -94,12 +94,13 @@ fn conditions(partition: &Partition, moving: Option<&Reassignment>, min_isr: usi
     ]
 }
 
-/// Replicas that a reassignment is still adding do not count.
+/// Returns the partition's replication factor, without the replicas that a reassignment is still adding.
 fn factor(partition: &Partition, moving: Option<&Reassignment>) -> usize {
     partition.replicas.iter().filter(|id| moving.is_none_or(|one| !one.adding.contains(id))).count()
 }
 
-/// The last two fields of each partition's line (KIP-966). Brokers before Kafka 3.8 do not report them.
+/// Fetches the eligible leader replicas and the last known ones (KIP-966), which end each partition's line. Brokers before Kafka
+/// 3.8 do not report them.
 async fn eligible_replicas(
     call: &ScriptCall,
     admin: &OsAdmin,

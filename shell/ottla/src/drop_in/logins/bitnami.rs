@@ -1,5 +1,5 @@
-//! The image bitnami/kafka: users in variables, stores under fixed names. Its default passwords are public, so a user
-//! exists here only if its password is set.
+//! The variables of the image bitnami/kafka, which has SASL users in variables and keystores under fixed file names. Its default
+//! passwords are public, so Ottla creates a user only if its password is set.
 
 use ottla_config::secured::{self, PeerListener};
 use ottla_config::{Layers, SecurityProtocol, Setting, SettingOrigin};
@@ -8,7 +8,7 @@ use ottla_sasl::jaas::LoginModule;
 
 use super::{ContainerLogins, JAAS};
 
-/// A file in the first folder wins.
+/// The directories in which the image looks for files. A file in the first one wins.
 const FOLDERS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
 const USERS: &str = "KAFKA_CLIENT_USERS";
 const PASSWORDS: &str = "KAFKA_CLIENT_PASSWORDS";
@@ -94,7 +94,8 @@ impl<'a, D: Disk> ContainerLogins<'a, D> {
                 self.offer(STORE_PASSWORD, key, password);
             }
         }
-        // The key has no effect on listeners with SASL.
+        // Require client certificates by default only if there is a TLS listener without SASL. `ssl.client.auth` has no effect on
+        // the others.
         let has_ssl = !self.listeners(|one| one.has_tls() && !one.has_login()).is_empty();
         let usual = (has_ssl && keystore.is_some()).then_some("required");
         if let Some(wanted) = self.variable(CLIENT_AUTH).or(usual) {

@@ -1,4 +1,4 @@
-//! The sections for servers in Java's login file.
+//! Reads the `KafkaServer` sections of a JAAS file, and turns them into settings.
 
 use ottla_config::secured;
 use ottla_env::Disk;
@@ -15,7 +15,8 @@ impl<D: Disk> ContainerLogins<'_, D> {
         }
     }
 
-    /// As in Kafka, a mechanism's own key wins over `listener.KafkaServer`, and that replaces `KafkaServer`.
+    /// Applies the file's server sections. As in Kafka, a mechanism's `sasl.jaas.config` wins over the section
+    /// `listener.KafkaServer`, which in turn replaces the section `KafkaServer`.
     pub(super) fn server_sections(&mut self, path: &str) -> Result<(), String> {
         let open = self.without_module();
         let has_other = |(listener, mechanism): &(String, String)| {

@@ -1,4 +1,5 @@
-//! The images apache/kafka and cp-kafka: variables name the stores and the files with their passwords in one folder.
+//! The variables of the images apache/kafka and cp-kafka. They name keystores, truststores and password files, which are all in one
+//! secrets directory.
 
 use ottla_config::SettingOrigin;
 use ottla_env::Disk;
@@ -25,7 +26,7 @@ impl<D: Disk> ContainerLogins<'_, D> {
             let path = format!("{FOLDER}/{name}");
             let is_password = key.ends_with("password");
             if !self.exists(&path)? {
-                // People put the password itself into the variable by mistake.
+                // Do not print the value, because people put the password itself into this variable by mistake.
                 let name = if is_password { "the file with the password" } else { name };
                 return Err(format!(
                     "environment variable {variable}: {name} is not in {FOLDER}; mount it there"

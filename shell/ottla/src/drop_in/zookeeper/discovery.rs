@@ -5,6 +5,8 @@
 //! | empty | becomes it, unless members of a cluster wait for theirs | joins it |
 //! | a member's | waits | joins it; the controller rejects another cluster's data |
 //! | any other | becomes it | does not start |
+//!
+//! A member is a broker that is not the controller. The table shows what a starting broker does, depending on its data directory.
 
 use std::convert::Infallible;
 use std::io;
@@ -23,9 +25,9 @@ use super::session::ZooKeeperSession;
 use super::wire;
 use crate::drop_in::container;
 
-/// The controller holds this znode. Its text is a list of `id@host:port`, or only the id if nobody can join.
+/// The name of the controller's znode. Its data is a list of `id@host:port`, or only the id if no other broker can join.
 const CONTROLLER: &str = "controller";
-/// One of the other brokers holds this znode.
+/// The name of the znode that one of the non-controller brokers holds. It shows that the cluster exists.
 const MEMBER: &str = "member";
 /// Marks the data directory of a broker that is not the controller. Its metadata log is only a copy.
 const MEMBER_FILE: &str = "member.properties";
@@ -35,7 +37,7 @@ const LISTENER: &str = "OTTLA_CONTROLLER";
 const PORT_STEPS: [u16; 3] = [300, 400, 500];
 /// The controllers' port in the settings that messages suggest.
 const SUGGESTED_PORT: u16 = 9392;
-/// Ids for brokers without one. Kafka's begin at the same number.
+/// The node ids for brokers that have none configured. Kafka's generated ids begin at the same number.
 const GENERATED_IDS: std::ops::Range<i32> = 1001..2001;
 const TRY_EVERY: Duration = Duration::from_millis(100);
 const RENEW_EVERY: Duration = Duration::from_secs(1);
@@ -59,7 +61,7 @@ enum PreviousRole {
 }
 
 enum DiscoveredRole {
-    /// With the addresses at which other brokers may reach this one.
+    /// This broker is the controller. The list has the addresses at which other brokers may reach it.
     Controller(Vec<VoterAddress>),
     Member(VoterAddress),
 }
@@ -228,8 +230,8 @@ impl Discovery {
         Ok(None)
     }
 
-    /// The addresses of the controller listener, the most stable first. There is none if brokers authenticate each other: an open
-    /// listener would be a way around that.
+    /// Returns the addresses of the controller listener, the most stable first. There are none if the brokers authenticate each
+    /// other, because an unauthenticated controller listener would bypass that.
     async fn own_addresses(
         &self,
         id: i32,
@@ -357,7 +359,7 @@ fn member_file(config: &BrokerConfig) -> PathBuf {
     Path::new(&config.data_dir).join(MEMBER_FILE)
 }
 
-/// The role of the last start, and the id from the settings or else from the data directory.
+/// Returns the role that this broker had at its last start, and its node id from the settings or else from the data directory.
 fn remembered(config: &BrokerConfig) -> io::Result<(PreviousRole, Option<i32>)> {
     let given =
         (config.layers.is_set("node.id") || config.node.broker_id >= 0).then_some(config.node_id);
@@ -392,7 +394,7 @@ fn remember(config: &BrokerConfig, role: &DiscoveredRole) -> io::Result<()> {
     }
 }
 
-/// The settings for a quorum of three, spelled as the user's own are.
+/// Returns suggested settings for a quorum of three controllers, in the same notation as the user's own settings.
 fn quorum_lines(config: &BrokerConfig, connect: &Setting) -> String {
     let text = |key| resolve::broker_text(&config.layers, key).unwrap_or_default();
     let protocol = config

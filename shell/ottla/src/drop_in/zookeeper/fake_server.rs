@@ -20,7 +20,7 @@ use super::wire::{self, JuteReader, JuteWriter, SESSION_MS};
 
 const CONNECTIONS_MAX: usize = 512;
 const NODES_PER_SESSION_MAX: usize = 8;
-/// Size of the versions and times that follow a node's text.
+/// The size of ZooKeeper's `Stat` structure, which follows a znode's data in a response.
 const STAT_BYTES: usize = 68;
 
 /// The znodes of all sessions, by path.
@@ -83,7 +83,7 @@ fn first_server(file: &Layers) -> Result<Option<(HostPort, bool)>, String> {
     Ok(Some((address, own == first)))
 }
 
-/// Reads the list of servers in the forms of the three images.
+/// Parses the list of an ensemble's servers, in the formats that the common ZooKeeper images use.
 fn ensemble(listed: &str) -> BTreeMap<u32, HostPort> {
     let entries =
         listed.split([';', ',', ' ', '\n']).filter(|entry| entry.matches(':').count() >= 2);
@@ -152,7 +152,8 @@ impl FakeSession {
         if let Some(answer) = health(length.to_be_bytes()) {
             stream.write_all(answer.as_bytes()).await?;
             stream.shutdown().await?;
-            // Closing with the line break unread would reset the connection, and the answer could be lost.
+            // Read the line break after the command first. Closing with unread data would reset the connection, and could lose the
+            // response.
             return wire::within(&env, SESSION_MS, stream.read(&mut [0; 64])).await.map(drop);
         }
         if let Some(keeper) = keeper {

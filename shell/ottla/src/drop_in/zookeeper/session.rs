@@ -75,7 +75,7 @@ impl ZooKeeperSession {
         self.call(unwatched, wire::NO_NODE).await?.map(|mut answer| answer.text()).transpose()
     }
 
-    /// The body of the answer; `None` for the error code `expected`.
+    /// Sends a request and returns the body of the response. Returns `None` if the response has the error code `expected`.
     async fn call(&mut self, request: JuteWriter, expected: i32) -> io::Result<Option<JuteReader>> {
         let mut answer = exchange(&self.env, &mut self.stream, request).await?;
         let _request_and_transaction_ids = answer.take(12)?;
@@ -96,7 +96,7 @@ fn request(operation: i32) -> JuteWriter {
 
 async fn handshake(env: &OsEnv, server: &HostPort) -> io::Result<OsStream> {
     let mut stream = wire::connect(env, &server.host, server.port).await?;
-    // Version, last transaction, timeout, session, password, read-only.
+    // The fields of the connect request: protocol version, last zxid, timeout, session id, password, read-only flag.
     let hello = JuteWriter::default().int(0).long(0).int(SESSION_MS.into()).long(0);
     exchange(env, &mut stream, hello.sized([0; 16]).raw(&[0])).await?;
     Ok(stream)

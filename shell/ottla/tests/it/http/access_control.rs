@@ -34,7 +34,7 @@ fn pages_of_other_sites_get_nothing() {
         "ottla.http.allowed.hosts=kafka.example",
     ]);
     let own = format!("Origin: http://{}", node.addresses[0]);
-    // The statuses of a route for data, and of the metrics.
+    // Each case has the request headers, and the expected statuses of a data route and of the metrics route.
     for (headers, expected) in [
         (&[own.as_str()][..], [200, 200]),
         (&["Origin: https://shop.example"], [200, 200]),

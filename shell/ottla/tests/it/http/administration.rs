@@ -1,4 +1,4 @@
-//! The resources of version 3.
+//! Tests of the administration resources in version 3 of the REST API.
 
 use std::collections::BTreeSet;
 

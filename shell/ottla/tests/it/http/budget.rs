@@ -56,7 +56,7 @@ fn batches_that_do_not_fit_together_are_read_in_turn_and_one_too_large_is_named(
     assert!(kind == "failure" && failure.to_string().contains(expected), "{failure}");
 }
 
-/// Together the values have more JSON than the node has memory for HTTP.
+/// Together, the decoded values are larger than the node's memory for HTTP, so they must be returned in several parts.
 #[test]
 fn decoded_values_come_in_parts() {
     let node = WebNode::start(&[BUDGET]);

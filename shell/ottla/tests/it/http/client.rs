@@ -17,7 +17,7 @@ pub(super) struct WebClient {
 /// A response whose body is not yet read.
 pub(super) struct WebResponse {
     pub(super) status: u16,
-    /// In lower case.
+    /// The status line and the headers, in lower case.
     pub(super) head: String,
     pub(super) stream: BufReader<TcpStream>,
     request: String,
@@ -101,7 +101,7 @@ impl WebResponse {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 
-    /// Empty at the end of the body.
+    /// Reads the next chunk of the body. The result is empty at the end of the body.
     pub(super) fn chunk(&mut self) -> Vec<u8> {
         let mut size = String::new();
         self.stream.read_line(&mut size).unwrap();
@@ -124,7 +124,7 @@ impl WebResponse {
         String::from_utf8(bytes).unwrap()
     }
 
-    /// The body as JSON, or null.
+    /// Asserts the status, and returns the body as JSON, or null if it is not JSON.
     #[track_caller]
     pub(super) fn expect(mut self, status: u16) -> Value {
         let text = self.text();

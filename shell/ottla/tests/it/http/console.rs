@@ -47,7 +47,7 @@ fn records_of_aborted_and_open_transactions_are_left_out_or_marked() {
         json!(["7", null]),
     ];
     assert_eq!(listed("&uncommitted=true&from=oldest"), all);
-    // A file is in the order of the log, also if the list begins with the newest record.
+    // A download is in the order of the log, even if the list in the console begins with the newest record.
     assert_eq!(listed("&uncommitted=true"), all);
     let table = client.get("/console/topics/t/download?format=csv&uncommitted=true").text();
     let marks: Vec<_> = table.lines().filter_map(|line| line.rsplit(',').next()).collect();
@@ -57,7 +57,7 @@ fn records_of_aborted_and_open_transactions_are_left_out_or_marked() {
     assert!(page(4).contains("is still open"));
 }
 
-/// HTTP has 16 MiB here. A scan takes 2 MiB, and a large record its batch and a copy.
+/// The node has 16 MiB for HTTP here. A scan takes 2 MiB of it, and a large record takes the size of its batch plus one copy.
 #[test]
 fn large_records_count_against_the_memory_for_http() {
     let node = WebNode::start(&["ottla.memory.budget=67108864", "message.max.bytes=20000000"]);
@@ -93,7 +93,7 @@ fn large_records_count_against_the_memory_for_http() {
     });
 }
 
-/// The page of a list has 50 records, and a scan keeps 100. Neither may count a record twice.
+/// A page of the list has 50 records, and a scan keeps 100. No record may be counted twice across them.
 #[test]
 fn a_filter_counts_each_record_without_its_field_once_and_a_download_has_all_hits() {
     let node = WebNode::start(&[]);

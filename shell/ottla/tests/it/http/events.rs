@@ -121,7 +121,8 @@ fn a_stream_begins_where_it_is_asked_to_and_tells_of_deleted_records() {
     assert_eq!(late.resume(&client, "/topics/t/events").values(1), [0], "the topic is a new one");
 }
 
-/// The shared reader begins after the first record, so the stream reads that one for itself.
+/// Event streams share one reader of new records. That reader starts after the first record, so the stream must fetch the first
+/// record by itself.
 #[test]
 fn the_quota_that_older_records_have_used_holds_new_ones_back() {
     let node = WebNode::start(&[]);
@@ -162,7 +163,8 @@ fn all_streams_of_a_topic_share_one_read_of_the_log() {
     node.create_topic(&client, "t", 1);
     let mut streams: Vec<_> =
         (0..30).map(|_| EventReader::open(&client, "/topics/t/events")).collect();
-    // The shared reader has found the end of the log once it has sent a record, and from then on it has all of them.
+    // Event streams share one reader of new records. Once it has delivered one record, it is at the end of the log and gets all
+    // later ones.
     let mut counts = (0..2).map(|number| {
         write_numbers(&client, "t", number..number + 1, 1);
         streams.iter_mut().for_each(|stream| assert_eq!(stream.values(1), [number]));

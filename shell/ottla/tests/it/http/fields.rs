@@ -1,4 +1,5 @@
-//! The REST proxy carries out a field, refuses it, or warns that it has no effect.
+//! Tests that the REST proxy never silently ignores a field of a request: it applies the field, rejects it, or warns that it has no
+//! effect.
 
 use std::collections::BTreeSet;
 

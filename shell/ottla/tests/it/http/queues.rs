@@ -14,7 +14,7 @@ fn acknowledge(client: &WebClient, body: &Value, status: u16) -> Value {
     client.send("POST", "/queues/g/acknowledge", &body.to_string()).expect(status)
 }
 
-/// The value and the delivery of each job.
+/// Returns the value and the delivery count of each job.
 fn seen(jobs: &[Value]) -> Value {
     jobs.iter().map(|job| json!([job["value"], job["delivery"]])).collect()
 }

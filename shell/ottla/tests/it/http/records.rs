@@ -1,4 +1,4 @@
-//! The REST proxy: records there and back, consumer instances, and administration.
+//! Tests of the REST proxy: producing records and reading them back, consumer instances, and administration.
 
 use std::io::Write;
 

@@ -1,4 +1,5 @@
-//! Every route of the OpenAPI document without a login, with all rights but the one that it names, and with that one.
+//! Tests the authorization of every route in the OpenAPI document. Each is called without a login, with all rights except the one
+//! that the document names for it, and with that right.
 
 use ottla_client::{ClientOptions, Connection, Login, LoginMechanism};
 use ottla_protocol::ErrorCode;
@@ -46,8 +47,8 @@ fn on_three_nodes_every_broker_sees_the_caller() {
     assert_eq!(create_topic_as(&nodes[1], "admin", b"\x06Ottla\x05node"), None);
 }
 
-/// Logs in as `user`, and names a principal as a broker does. If that is accepted, creates a topic with the user's name.
-/// Returns the error code of the naming, or `None` if the node hangs up.
+/// Logs in as `user`, and sends the message with which a broker impersonates `principal`. If that is accepted, it creates a topic
+/// named after the user. Returns the error code of the impersonation, or `None` if the node closes the connection.
 fn create_topic_as(node: &WebNode, user: &str, principal: &[u8]) -> Option<i16> {
     let login = Login { mechanism: LoginMechanism::Plain, user: user.into(), password: "p".into() };
     let envelope = EnvelopeRequest {
@@ -99,7 +100,7 @@ fn a_record_shows_only_the_schemas_that_its_reader_may_see() {
         let body = json!({"schema": text, "schemaType": "PROTOBUF"}).to_string();
         admin.send("POST", &format!("/subjects/{subject}/versions"), &body).expect(200);
     }
-    // Empty messages with the ids 1 and 2.
+    // The values are empty messages with the schema ids 1 and 2.
     let records = r#"{"records":[{"value":"AAAAAAEA"},{"value":"AAAAAAIA"}]}"#;
     let binary = "Content-Type: application/vnd.kafka.binary.v2+json";
     admin.with(binary).send("POST", "/topics/t", records).expect(200);
@@ -252,7 +253,7 @@ fn check_all_routes(node: &WebNode) {
     }
 }
 
-/// An earlier route may have deleted the schema, or the topic with the group's offsets.
+/// Creates the test's topic, schema and group offsets again, because an earlier route may have deleted them.
 fn prepare(node: &WebNode, admin: &WebClient) {
     if admin.get("/topics/secret/partitions").status == 404 {
         node.create_topic(admin, "secret", 1);
@@ -308,7 +309,7 @@ fn check_route(node: &WebNode, case: &RouteCase, right: &Value) {
     {
         404..405
     } else if pattern.contains("/keys") {
-        // The topic is not compacted, which only a caller with the right learns.
+        // The request fails because the topic is not compacted. Only an authorized caller gets far enough to learn that.
         422..423
     } else {
         200..208
@@ -318,7 +319,7 @@ fn check_route(node: &WebNode, case: &RouteCase, right: &Value) {
     assert!(expected.contains(&status), "{what}: {status} {}", answer.text());
 }
 
-/// The REST proxy refuses the fields of other routes.
+/// Returns a request body with only the fields of this route, because the REST proxy rejects the fields of other routes.
 fn proxy_body(pattern: &str, last: &str) -> Option<Value> {
     let record = json!({"id": "a", "value": {"type": "JSON", "data": 1}});
     let is_v3 = pattern.starts_with("/v3/");

@@ -1,4 +1,4 @@
-//! Readers of records that are only in the tier.
+//! Tests of HTTP consumers that read records which are only in tiered storage.
 
 use serde_json::json;
 

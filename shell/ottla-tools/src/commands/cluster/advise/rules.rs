@@ -8,14 +8,14 @@ use ottla_config::{HostPort, Layers, SecurityProtocol, http_addresses, is_loopba
 
 use super::facts::TopicsWithMinIsr;
 
-/// A node, as far as the rules need it.
+/// The facts about one node that the rules check.
 #[derive(Debug, Default)]
 pub(super) struct AdvisedNode {
     pub(super) is_broker: bool,
     pub(super) is_voter: bool,
     pub(super) rack: Option<String>,
     pub(super) address: Option<String>,
-    /// `None` unless it is a broker that answers.
+    /// The node's configuration. It is `None` unless the node is a broker that responds.
     pub(super) settings: Option<Layers>,
 }
 
@@ -77,7 +77,7 @@ fn of_quorum(nodes: &AdvisedNodes) -> [SetupRisk; 2] {
     [
         SetupRisk {
             risk: "controllers do not vote",
-            // Without any voter, the quorum has not answered.
+            // An empty list of voters means that the quorum has not responded, so no node is reported.
             places: nodes_with(nodes, |node| !voters.is_empty() && !node.is_voter && is_controller(node)),
             fix: "restart them with controller.quorum.auto.join.enable=true".to_owned(),
         },
@@ -89,7 +89,7 @@ fn of_quorum(nodes: &AdvisedNodes) -> [SetupRisk; 2] {
     ]
 }
 
-/// Brokers without a rack may be anywhere, so they cause no advice.
+/// Checks the risks that concern racks. The location of a broker without a rack is unknown, so it causes no advice.
 fn of_racks(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> [SetupRisk; 2] {
     let rack_of = |id: &i32| nodes.get(id)?.rack.as_ref();
     let is_in_one = |partition: &Partition, _| match &partition.replicas[..] {
@@ -148,7 +148,8 @@ fn of_listeners(nodes: &AdvisedNodes) -> [SetupRisk; 2] {
                 open.extend(open_listeners(settings).map(|name| format!("{id}:{name}")));
                 anonymous.extend(has_open_http(settings).then(|| id.to_string()));
             }
-            // Clients cannot query a controller-only node, so use the brokers' settings for reaching it.
+            // A client cannot read the settings of a controller-only node. So its listener is derived from the settings with which
+            // a broker connects to the controllers.
             (None, Some(of_broker)) if !node.is_broker => {
                 let PeerListener { name, protocol, .. } = PeerListener::of_controllers(of_broker);
                 let at = node.address.as_deref().and_then(HostPort::parse);
@@ -195,7 +196,8 @@ fn has_open_http(settings: &Layers) -> bool {
         && addresses.iter().flatten().any(|address| !is_loopback(&address.host))
 }
 
-/// The topics with a partition for which `has` holds. It also gets `min.insync.replicas`.
+/// Returns the topics that have a partition for which `has` is true. The second argument of `has` is the topic's
+/// `min.insync.replicas`.
 fn topics_with(topics: &TopicsWithMinIsr, has: impl Fn(&Partition, usize) -> bool) -> Vec<String> {
     let found =
         topics.iter().filter(|(topic, least)| topic.partitions.iter().any(|one| has(one, *least)));
@@ -213,7 +215,7 @@ mod tests {
     use super::super::facts::test_topic;
     use super::*;
 
-    /// Three voters in three racks, with logins. `more` are further settings of each.
+    /// Builds a cluster without risks: three voters in three racks, with authentication. `more` adds settings to each node.
     fn safe_nodes(more: &[(&str, &str)]) -> AdvisedNodes {
         let usual = [
             ("listeners", "SASL_SSL://:1,CONTROLLER://[::1]:2"),
@@ -231,7 +233,7 @@ mod tests {
         (1..=3).map(|id| (id, node(id))).collect()
     }
 
-    /// The first four words of each risk, and its places.
+    /// Returns one line per risk, with the first four words of its text and the affected topics or nodes.
     fn found(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> Vec<String> {
         let line = |one: SetupRisk| {
             format!(

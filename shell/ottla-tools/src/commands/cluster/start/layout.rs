@@ -12,7 +12,7 @@ use ottla_protocol::Uuid;
 use super::{CommandResult, Failure, StartFlags};
 use crate::output;
 
-/// Nodes of a new cluster.
+/// The default number of nodes in a new cluster.
 const NODES: u16 = 3;
 /// Port of a new cluster's first node.
 const PORT: u16 = 9092;
@@ -89,7 +89,8 @@ impl Layout {
         addresses.join(",")
     }
 
-    /// Reads the nodes from their settings. One that has no address for HTTP gets one: the default is the same for all.
+    /// Reads the nodes from their settings files. A node without an HTTP address is given its own, because all nodes would
+    /// otherwise try to use the same default port.
     async fn read(&mut self, env: &OsEnv) -> CommandResult<()> {
         let mut files = Vec::new();
         for id in 1_u16.. {
@@ -159,7 +160,7 @@ impl Layout {
     }
 }
 
-/// An id that does not begin with a dash: command lines would take it for a flag.
+/// Generates a cluster id that does not begin with a dash, because command-line tools would take such an id for a flag.
 fn random_id(env: &OsEnv) -> Uuid {
     loop {
         let mut random = [0; 16];
@@ -217,7 +218,7 @@ fn port_of(address: &str) -> Option<u16> {
     address.rsplit_once(':')?.1.trim().parse().ok()
 }
 
-/// The port that belongs to the one for clients, or any other if that is in use. Adds it to `taken`.
+/// Chooses a node's HTTP port: its client port plus `HTTP_ABOVE`, or any free port if that one is in use. Adds the port to `taken`.
 async fn http_port(env: &OsEnv, clients: &str, taken: &mut BTreeSet<u16>) -> CommandResult<u16> {
     let usual = port_of(clients).and_then(|port| port.checked_add(HTTP_ABOVE));
     if let Some(port) = usual
@@ -246,7 +247,7 @@ async fn ports(env: &OsEnv, first: u16, count: u16) -> CommandResult<Vec<(u16, u
                 "--port {first} is too high: the other nodes need the ports above it"
             ))
         })?;
-        // Check before the settings are written: they keep their ports for good.
+        // Check that the ports are free before the settings are written, because the settings keep these ports permanently.
         for port in row.iter().flat_map(|(client, controller)| [*client, *controller]) {
             env.listen(([127, 0, 0, 1], port).into()).await.map_err(|error| {
                 Failure::Other(format!(
@@ -257,7 +258,7 @@ async fn ports(env: &OsEnv, first: u16, count: u16) -> CommandResult<Vec<(u16, u
         }
         return Ok(row);
     }
-    // Keep all of them open until the last one is chosen, so that no port is taken twice.
+    // Keep all listeners open until the last port is chosen, so that no port is chosen twice.
     let mut held = Vec::new();
     for _ in 0..count * 2 {
         held.push(env.listen(([127, 0, 0, 1], 0).into()).await?);

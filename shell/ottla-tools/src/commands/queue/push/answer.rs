@@ -1,4 +1,4 @@
-//! Turns the answer of a receiver into the outcome of a job.
+//! Turns the HTTP response of the webhook receiver into the outcome of a job.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use time::format_description::well_known::Rfc2822;
 
 use crate::commands::queue::worker::JobOutcome;
 
-/// Only a status that blames the request's body gives a record up. A wrong key, a missing route or a redirect to a login page would
-/// meet every record alike, so they pause the worker until somebody has fixed the cause.
+/// Only a status that blames the request's body makes the worker reject the record. A wrong API key, a missing route or a redirect
+/// to a login page would affect every record, so they pause the worker until somebody has fixed the cause.
 pub(super) fn outcome(
     receiver: &str,
     status: StatusCode,

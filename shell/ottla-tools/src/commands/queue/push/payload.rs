@@ -40,7 +40,8 @@ pub(super) struct PayloadBuilder {
     decoded_parts: [bool; 2],
     /// After some failures a decoder stops using its registry. It is then set to `None`, and the next job creates a new one.
     decoder: tokio::sync::Mutex<Option<RecordDecoder>>,
-    /// A worker runs for months, and a schema may be registered after a record has named its id.
+    /// The next time at which the decoder forgets which schema ids were unknown. A worker runs for months, and a schema may be
+    /// registered after the first record with its id was read.
     forgets_unknown_at: Mutex<MonoTime>,
     client: Client<OsEnv>,
     registry: RegistryFlags,
@@ -48,7 +49,7 @@ pub(super) struct PayloadBuilder {
     filtered: Mutex<FilteredCounts>,
 }
 
-/// The records that were accepted without a request.
+/// Counts the records that the filter excluded. They are acknowledged as accepted without an HTTP request.
 #[derive(Default)]
 struct FilteredCounts {
     no_match: u64,
@@ -77,8 +78,10 @@ impl PayloadBuilder {
         Ok(builder)
     }
 
+    /// Builds the body of the HTTP request for a record.
+    ///
     /// # Errors
-    /// The outcome of a job that sends no request.
+    /// If no request is to be sent for this record, the error is the outcome of its job.
     pub(super) async fn build(&self, record: &ConsumedRecord) -> Result<RequestBody, JobOutcome> {
         let parts = self.decode(record).await.map_err(|failure| JobOutcome::Unavailable {
             cause: format!("{} (--raw asks no registry)", failure.text()),

@@ -102,7 +102,7 @@ impl Receiver {
     }
 }
 
-/// No message quotes the value, which is often a token.
+/// Parses `NAME=VALUE` or `NAME=@FILE`. No error message quotes the value, because it is often a token.
 fn parse_header(argument: &str) -> CommandResult<(HeaderName, HeaderValue)> {
     let form = || Failure::Input("write a header as -H NAME=VALUE or -H NAME=@FILE".to_owned());
     let (name, value) = argument.split_once('=').ok_or_else(form)?;
@@ -139,7 +139,7 @@ fn client_tls(ca_file: Option<&Path>) -> CommandResult<ClientTls> {
             fault.replace("ssl.truststore.certificates", &path.display().to_string())
         })
     };
-    // The file is checked alone first. Beside the system's CAs, a file without a certificate would go unnoticed.
+    // Load the user's CA file alone first. Combined with the system's CAs, a file without a certificate would go unnoticed.
     let own_only = trusting(own.clone()).map_err(Failure::Input)?;
     let system = ottla_tls::SYSTEM_ROOTS.into_iter().find_map(|name| read(Path::new(name)).ok());
     match system {

@@ -46,7 +46,8 @@ impl<J: JobKind> Worker<'_, J> {
         }
     }
 
-    /// Counts the leaders' answers. A waiting record whose lock is lost is forgotten, because the leader delivers it again.
+    /// Counts the results of the acknowledgements. A waiting record whose lock could not be renewed is dropped, because the leader
+    /// will deliver it again.
     pub(super) fn count(&mut self, outcomes: &[AckOutcome]) {
         self.tally.count(outcomes);
         for lost in outcomes.iter().filter(|one| one.ack == ShareAck::Renew && one.result.is_err())
@@ -79,7 +80,7 @@ impl<J: JobKind> Worker<'_, J> {
         }
     }
 
-    /// The end of a sentence about a record that is given up.
+    /// Returns the end of the message about a record that is given up. It says whether the record goes to a dead-letter topic.
     fn dead_letter_note(&self) -> String {
         match self.settings.as_ref().map(WorkerSettings::dead_letter_topic) {
             Some(Some(topic)) => {

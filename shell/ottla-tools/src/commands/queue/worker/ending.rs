@@ -18,7 +18,7 @@ impl<J: JobKind> Worker<'_, J> {
                 J::NAME
             ));
         }
-        // A run that was to finish the queue, and has only waited, must not look like a success.
+        // With `--exit`, a run that is stopped during an outage has not finished the queue, so it must not exit with success.
         let is_unfinished = self.flags.exit && self.outage.is_some();
         let exit = if signal == Signal::Interrupt || is_unfinished {
             Exit::Interrupted

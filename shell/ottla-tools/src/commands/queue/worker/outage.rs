@@ -29,8 +29,8 @@ impl Outage {
         }
     }
 
-    /// Notes a job that has found the service unavailable. Only a failed probe doubles the back-off, however many jobs were
-    /// running.
+    /// Records that a job has found the service unavailable. Only a failed probe doubles the back-off, so that the number of jobs
+    /// that were running does not matter.
     pub(super) fn note_failure(
         &mut self,
         now: MonoTime,
@@ -47,7 +47,7 @@ impl Outage {
         self.cause = cause;
     }
 
-    /// True at the beginning, and then once a minute.
+    /// Whether the outage should be reported now: at its beginning, and then once a minute.
     pub(super) fn take_report(&mut self, now: MonoTime) -> bool {
         let is_due = self.reported_at.is_none_or(|at| now.since(at) >= REPORT_INTERVAL);
         if is_due {
