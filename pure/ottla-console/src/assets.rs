@@ -27,7 +27,7 @@ const ASSETS: &[(&str, &str)] = &[
     asset!("times.js"),
 ];
 
-/// The media type and the text of a file.
+/// Returns the media type and the content of the asset file with this name.
 pub fn find(name: &str) -> Option<(&'static str, &'static str)> {
     let (_, text) = ASSETS.iter().find(|(own, _)| *own == name)?;
     let media_type = match name.rsplit('.').next() {
@@ -38,7 +38,7 @@ pub fn find(name: &str) -> Option<(&'static str, &'static str)> {
     Some((media_type, text))
 }
 
-/// A hash of all files. It is a part of their paths, so a browser may keep them for ever.
+/// Returns a hash of all asset files. The hash is part of their URLs, so a browser may cache them for ever.
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         let mut hasher = DefaultHasher::new();
@@ -48,7 +48,7 @@ pub fn version() -> &'static str {
     &VERSION
 }
 
-/// The path of a file.
+/// Returns the URL path of an asset file.
 pub fn path(name: &str) -> String {
     format!("/console/assets/{}/{name}", version())
 }

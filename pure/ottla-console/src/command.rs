@@ -1,4 +1,5 @@
-//! The `ottla` command that does the same as a change in the console. A shell takes each text in it as one word.
+//! Builds the `ottla` command line that has the same effect as a change in the console. Each argument is quoted, so that a shell
+//! reads it as one word.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -18,7 +19,7 @@ pub struct ShellCommand {
 }
 
 impl ShellCommand {
-    /// `words` follow `ottla`: `topic create`.
+    /// Starts a command. `words` is the subcommand that follows `ottla`, such as `topic create`.
     pub fn ottla(words: &'static str) -> ShellCommand {
         ShellCommand { words, ..ShellCommand::default() }
     }
@@ -43,7 +44,7 @@ impl ShellCommand {
         self
     }
 
-    /// `--name=value`, for an option whose value may be left out.
+    /// Adds an option in the form `--name=value`, which is needed for an option whose value may be left out.
     pub fn joined(mut self, name: &'static str, value: &str) -> ShellCommand {
         self.has_zero_byte |= value.contains('\0');
         self.options.push(format!("{name}={}", quoted(value)));
@@ -96,8 +97,9 @@ impl Display for ShellCommand {
     }
 }
 
-/// Invisible characters are written as escapes: a terminal would obey them when the command is pasted. No backslash
-/// stands before a quote, so a shell that lacks `$'…'` finds the same end of the word.
+/// Quotes a text as one shell word. Invisible characters are written as `$'…'` escapes, because a terminal would act on them when
+/// the command is pasted. In that form a quote is `\x27` and not `\'`, so that a shell without `$'…'` ends the word at the same
+/// place.
 fn quoted(text: &str) -> String {
     let is_plain = |one: char| one.is_ascii_alphanumeric() || "-_.,:/@+=".contains(one);
     if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_plain) {

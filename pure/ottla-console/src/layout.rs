@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::assets;
 
-/// The template of a page is the inside of `<main>`.
+/// One page of the console. Its template renders only the content of `<main>`.
 pub trait ConsolePage: Template + Serialize {
     const SECTION: ConsoleSection;
     /// The names of a script and of a stylesheet among the assets, if the page has its own.
@@ -41,13 +41,13 @@ const NAVIGATION: [(ConsoleSection, &str, &str, &str); 8] = [
     (ConsoleSection::Access, "Access", "access", "M4.5 9h11v8h-11zM7 9V6a3 3 0 0 1 6 0v3M10 12v2"),
 ];
 
-/// The node and the user, as every page names them.
+/// The facts about the node and the logged-in user that every page shows.
 #[derive(Debug, Default)]
 pub struct PageContext {
     pub node_id: Option<i32>,
     /// The version and the commit of the node.
     pub version: String,
-    /// `None` without a login.
+    /// The name of the logged-in user, or `None` if there is no login.
     pub user: Option<String>,
     pub is_read_only: bool,
 }
@@ -98,7 +98,7 @@ impl ConsoleLayout<'_> {
         assets::path(name)
     }
 
-    /// Each entry, with whether it is the current one.
+    /// Returns the entries of the navigation, each with a flag that says whether it is the current section.
     fn entries(&self) -> impl Iterator<Item = (bool, &'static str, &'static str, &'static str)> {
         NAVIGATION
             .into_iter()

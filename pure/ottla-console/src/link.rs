@@ -2,7 +2,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// A text as one segment of a path, or as a value in a query.
+/// Percent-encodes a text for use as one segment of a path, or as a value in a query.
 pub fn escaped(text: &str) -> String {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -17,7 +17,7 @@ pub fn record(name: &str, partition: i32, offset: i64) -> String {
     format!("{}/records/{partition}/{offset}", topic(name))
 }
 
-/// The id is in the query, because a browser removes the segments `.` and `..` from a path.
+/// Returns the path of a group's page. The id is in the query, because a browser removes the segments `.` and `..` from a path.
 pub fn group(id: &str) -> String {
     format!("/console/group?id={}", escaped(id))
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::link;
 
-/// The most characters of a name that a page shows. Links, JSON and CSV have the whole name.
+/// The maximum number of characters of a name that a page shows. Links, JSON and CSV have the whole name.
 const SHOWN_MAX: usize = 300;
 
 /// A name that a client has chosen, prepared for display. Invisible characters are written as escapes.
@@ -18,7 +18,7 @@ impl DisplayName {
         DisplayName(name.to_owned())
     }
 
-    /// The value for a hidden field. HTML would change line ends and zero bytes.
+    /// Percent-encodes the name for a hidden form field, because HTML would change line ends and zero bytes.
     pub fn field(&self) -> String {
         link::escaped(&self.0)
     }

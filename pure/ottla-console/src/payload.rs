@@ -14,7 +14,7 @@ const LINE_BYTES_MAX: usize = 280;
 const WHOLE_BYTES_MAX: usize = 200_000;
 const DUMP_BYTES_MAX: usize = 16_000;
 const HEADER_BYTES_MAX: usize = 8000;
-/// The text before a hit of the search that a row shows.
+/// The number of bytes that a row shows before a search hit.
 const LEAD_BYTES: usize = 32;
 /// Deeper JSON is not indented further.
 const INDENT_MAX: usize = 24;
@@ -22,7 +22,7 @@ const INDENT_MAX: usize = 24;
 /// The way in which a user wants bytes to be read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PayloadView {
-    /// By its schema, or as JSON, text or hex: the first that fits.
+    /// Decodes the bytes with their schema, or shows them as JSON, text or hex. The first form that fits is used.
     #[default]
     Auto,
     Text,
@@ -35,7 +35,7 @@ pub enum PayloadView {
 #[derive(Debug, Clone)]
 pub struct DecodedPayload {
     pub kind: &'static str,
-    /// `None` if a header names the schema.
+    /// The schema id. `None` if a record header names the schema instead.
     pub id: Option<i32>,
     pub json: String,
 }
@@ -73,7 +73,8 @@ impl PayloadView {
 }
 
 impl DisplayPayload {
-    /// For a row of the list. It shows the first hit of a search, wherever that is.
+    /// Formats a key or value for one row of the record list. The row shows the first search hit, even if that is far into the
+    /// text.
     pub fn line(
         bytes: Option<&[u8]>,
         reading: Option<&DecodedPayload>,
@@ -104,7 +105,7 @@ impl DisplayPayload {
         }
     }
 
-    /// For the page of a record: JSON in lines, or a dump of bytes.
+    /// Formats a key or value for the page of one record: as indented JSON, as text, or as a hex dump.
     pub fn whole(
         bytes: Option<&[u8]>,
         reading: Option<&DecodedPayload>,
@@ -139,14 +140,15 @@ impl DisplayPayload {
         }
     }
 
-    /// For a key. A long of Kafka's serializers begins with a zero byte, so it may also decode with some schema.
+    /// Also shows the bytes as an integer if they can be one. Keys need this: a long from Kafka's serializers begins with a zero
+    /// byte, like a schema id, so it may have been decoded with a schema by mistake.
     pub fn with_integer(self, bytes: Option<&[u8]>) -> DisplayPayload {
         let bytes = bytes.filter(|bytes| self.kind != "number" && readable(bytes).is_none());
         let number = bytes.and_then(integer).map(|number| number.to_string());
         DisplayPayload { number, ..self }
     }
 
-    /// The text is `None` for bytes that are shown as hex.
+    /// Decides in which form the bytes are shown, and returns their text. The text is `None` for bytes that are shown as hex.
     fn classified<'a>(
         bytes: Option<&'a [u8]>,
         reading: Option<&'a DecodedPayload>,
@@ -223,7 +225,7 @@ impl DisplayPayload {
     }
 }
 
-/// HTML in which all text is escaped.
+/// Writes the payload as HTML, with all its text escaped.
 impl Display for DisplayPayload {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match &self.hit {
@@ -255,13 +257,13 @@ pub fn is_invisible(one: char) -> bool {
         || matches!(one, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// An object or an array.
+/// Whether the text is a JSON object or a JSON array.
 pub fn is_json(text: &str) -> bool {
     text.trim_start().starts_with(['{', '['])
         && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
 }
 
-/// `00 ff 1a`
+/// Formats bytes as hex digits, such as `00 ff 1a`.
 pub fn hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(3 * bytes.len());
     for byte in bytes {
@@ -279,7 +281,7 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     rest.is_empty().then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
 }
 
-/// The bytes as Kafka's serializers write a short, an int or a long.
+/// Reads the bytes as a big-endian short, int or long, as Kafka's serializers write them.
 pub fn integer(bytes: &[u8]) -> Option<i64> {
     match bytes.len() {
         2 => Some(i16::from_be_bytes(bytes.try_into().ok()?).into()),
@@ -298,7 +300,7 @@ fn dump(bytes: &[u8]) -> String {
     bytes.chunks(16).enumerate().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Strings, words, runs of spaces and single signs. The JSON may be cut anywhere.
+/// Splits JSON into strings, words, runs of spaces and single punctuation characters. The JSON may be truncated anywhere.
 pub fn tokens(mut json: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let is_sign = |one: char| "{}[],:\"".contains(one);
@@ -323,7 +325,7 @@ pub fn tokens(mut json: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Changes only the spaces between tokens, so numbers and repeated keys stay as they are.
+/// Indents JSON. It changes only the spaces between tokens, so numbers and repeated keys stay as they are.
 pub fn indented(json: &str) -> String {
     let (mut text, mut depth, mut last) = (String::new(), 0_usize, "");
     for token in tokens(json).filter(|token| !token.trim().is_empty()) {

@@ -19,7 +19,8 @@ impl RootPath {
         }))
     }
 
-    /// Changes only attributes. Users' text stays: outside a tag its `<` is escaped, and inside one its quotes are.
+    /// Rewrites the links in the attributes of a document. Text from users is never mistaken for an attribute: outside a tag its
+    /// `<` is escaped, and inside a tag its quotes are.
     pub fn make_relative(&self, html: String) -> String {
         let Some(way) = &self.0 else { return html };
         let (mut related, mut copied) = (String::with_capacity(html.len()), 0);
@@ -34,7 +35,7 @@ impl RootPath {
     }
 }
 
-/// Whether the end of a range is within a tag. Its start is within one, unless it is the start of the document.
+/// Whether the end of `range` is inside an HTML tag. The start of the range must be inside a tag, or at the start of the document.
 fn is_in_tag(html: &str, range: std::ops::Range<usize>) -> bool {
     let is_first = range.start == 0;
     html[range].bytes().rfind(|one| b"<>".contains(one)).map_or(!is_first, |last| last == b'<')

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::shown;
 
-/// A plot covers the shortest of these times that holds its points.
+/// The time spans that a plot can cover. A plot uses the shortest span that contains all its points.
 const SPANS_MINUTES: [i64; 5] = [2, 6, 10, 30, 60];
 const POINTS_MAX: i64 = 180;
 /// The size of the drawing's coordinates.
@@ -119,7 +119,7 @@ impl PlotUnit {
         }
     }
 
-    /// A round value at or above `peak`, whose half is round too.
+    /// Returns the top of the vertical axis: a round value at or above `peak`, whose half is round too.
     fn top(self, peak: f64) -> f64 {
         let units = [86_400e3, 3600e3, 60e3].into_iter().filter(|_| self == PlotUnit::Millis);
         let unit = units.into_iter().find(|unit| peak > 2.0 * unit).unwrap_or(1.0);
@@ -143,10 +143,10 @@ impl HtmlSafe for TimePlot {}
 struct DrawnPlot {
     title: &'static str,
     lines: Vec<DrawnLine>,
-    /// The labels of the top and of the middle.
+    /// The labels at the top and in the middle of the vertical axis.
     levels: [String; 2],
     minutes: i64,
-    /// `X|TIME|TEXT|TEXT` for each point, separated by `;`.
+    /// The data for the tooltips: `X|TIME|TEXT|TEXT` for each point, separated by `;`.
     hover: String,
 }
 

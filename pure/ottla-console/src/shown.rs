@@ -13,7 +13,7 @@ macro_rules! shown {
         pub struct $name(pub Option<$number>);
 
         impl $name {
-            /// Also true if the value is unknown. Tables show such cells in grey.
+            /// Whether the value is zero or unknown. Tables show such cells in grey.
             pub fn is_zero(&self) -> bool {
                 self.0.is_none_or(|number| number == <$number>::default())
             }
@@ -40,7 +40,7 @@ macro_rules! shown {
 }
 
 shown!(
-    /// Every digit: `1,234,567`.
+    /// A count that is shown with all its digits, such as `1,234,567`.
     DisplayCount, i64, grouped
 );
 shown!(DisplayBytes, u64, |count| bytes(count as f64));
@@ -69,7 +69,7 @@ impl DisplayCount {
     }
 }
 
-/// `1 topic`, `1,200 topics`.
+/// Formats a count with its noun, such as `1 topic` or `1,200 topics`.
 pub fn counted(count: usize, thing: &str) -> String {
     format!("{} {thing}{}", DisplayCount::of(count), if count == 1 { "" } else { "s" })
 }
@@ -91,7 +91,7 @@ fn grouped(number: i64) -> String {
     text
 }
 
-/// `12.3k`
+/// Abbreviates a number, for example as `12.3k`.
 pub(crate) fn short(number: f64) -> String {
     scaled(number, &["", "k", "M", "G", "T"])
 }

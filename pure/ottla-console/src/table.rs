@@ -29,7 +29,7 @@ pub struct TableQuery {
 /// One page of a table.
 #[derive(Debug, Serialize)]
 pub struct TablePage<T> {
-    /// The rows of all pages.
+    /// The number of rows on all pages together.
     pub total: usize,
     pub rows: Vec<T>,
     #[serde(skip)]
@@ -73,7 +73,7 @@ impl TableQuery {
         );
     }
 
-    /// Only the rows of the page pass through `complete`. A page beyond the end is the last one.
+    /// Selects the requested page, and converts only its rows with `complete`. A page number beyond the end gives the last page.
     pub fn page_of<A, T>(mut self, all: Vec<A>, complete: impl FnMut(A) -> T) -> TablePage<T> {
         let (total, size) = (all.len(), if self.wants_all { usize::MAX } else { PAGE_ROWS });
         self.page = self.page.min(total.saturating_sub(1) / size);
@@ -130,7 +130,7 @@ impl<T> TablePage<T> {
         self.query.heading(key, label, "num")
     }
 
-    /// The same for a column that narrow screens leave out.
+    /// Like `number_heading`, for a column that is hidden on narrow screens.
     pub fn wide_heading(&self, key: &str, label: &str) -> Safe<String> {
         self.query.heading(key, label, "num wide")
     }
@@ -146,7 +146,7 @@ struct TableHeading<'a> {
     label: &'a str,
     class: &'a str,
     link: String,
-    /// Whether the order descends, if the table is sorted by this column.
+    /// `Some(true)` if the table is sorted by this column in descending order, `Some(false)` if ascending, and otherwise `None`.
     order: Option<bool>,
 }
 
@@ -160,7 +160,7 @@ struct TableSearch<'a> {
 #[derive(Template)]
 #[template(path = "parts/pager.html")]
 struct TablePager {
-    /// The first row, the last one, and all.
+    /// The numbers of the page's first and last row, and the total number of rows.
     range: [DisplayCount; 3],
     previous: Option<String>,
     next: Option<String>,

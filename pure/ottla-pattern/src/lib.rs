@@ -1,5 +1,5 @@
-//! Regular expressions in the two dialects of Kafka. Operators write Java's, in settings and for scripts. Clients send
-//! that of RE2/J. Both are translated, because the same text often means something else to Rust's libraries.
+//! Regular expressions in the two dialects that Kafka uses. Operators write Java's dialect, in settings and for scripts. Clients
+//! send the dialect of RE2/J. Both are translated, because the same text often means something else to Rust's libraries.
 //!
 //! A module uses only those listed above it.
 

@@ -33,7 +33,7 @@ struct PatternReader<'a> {
     rest: &'a str,
     dialect: Dialect,
     flags: PatternFlags,
-    /// The flags outside each open group.
+    /// For each open group, the flags that apply again once the group is closed.
     outer: Vec<PatternFlags>,
     wide_classes: usize,
 }

@@ -9,11 +9,11 @@ use crate::decode_error::{DecodeError, DecodeErrorKind as Kind};
 use crate::str::Str;
 use crate::uuid::Uuid;
 
-/// Most elements of one array.
+/// The maximum number of elements in one array.
 pub(crate) const ARRAY_ELEMENTS_MAX: usize = 1_000_000;
-/// Most tagged fields of one structure.
+/// The maximum number of tagged fields in one structure.
 pub(crate) const TAGS_MAX: usize = 10_000;
-/// Most elements for which memory is allocated before the first one is read.
+/// The maximum number of array elements for which memory is allocated before the first one is read.
 const INITIAL_CAPACITY_MAX: usize = 1_000;
 /// Bytes of memory that the decoded values of any frame may take, even of a short one.
 const BUDGET_FLOOR: usize = 16 << 20;
@@ -388,7 +388,7 @@ impl Decoder {
     /// Reads the tagged fields of a structure that has no known ones.
     #[inline]
     pub(crate) fn unknown_tags(&mut self) -> Result<Vec<RawTaggedField>, DecodeError> {
-        // Nearly every structure has none.
+        // Nearly every structure has no tagged fields, so that case has a fast path.
         if self.at < self.end && self.frame.get(self.at) == Some(&0) {
             self.at += 1;
             return Ok(Vec::new());

@@ -12,7 +12,7 @@ use crate::uuid::Uuid;
 
 /// Default minimum size of a chunk. Copying fewer bytes is cheaper than sharing them.
 const CHUNK_MIN: usize = 1024;
-/// Room for the small values between chunks.
+/// The number of bytes that the buffer reserves at a time for the small values between chunks.
 const TAIL_BYTES: usize = 512;
 
 #[derive(Debug)]
@@ -323,7 +323,7 @@ impl Encoder {
     }
 }
 
-/// As many whole characters of a text as a string can hold.
+/// Shortens a text to the maximum length of a protocol string, without splitting a character.
 fn truncated(text: &[u8]) -> &[u8] {
     let mut end = Str::BYTES_MAX;
     while end > 0 && text[end] & 0xC0 == 0x80 {

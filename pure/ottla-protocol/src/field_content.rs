@@ -10,7 +10,8 @@ use crate::encoder::Encoder;
 use crate::str::Str;
 use crate::uuid::Uuid;
 
-/// A value in a field. Each takes at least one byte, so a list is never longer than its field.
+/// A value inside one of Ottla's tagged fields. Each value takes at least one byte, so a list never has more entries than its field
+/// has bytes.
 pub(crate) trait FieldContent: Sized {
     fn put(&self, out: &mut Encoder);
     /// Takes the value off the front of `rest`. `None` if it is cut off.
@@ -57,7 +58,8 @@ pub(crate) fn take_marked<T: FieldContent>(rest: &mut &[u8]) -> Option<Vec<T>> {
     Some(entries)
 }
 
-/// Control characters become blanks, so that no text ends its column or its line.
+/// Builds a tagged field with one line of tab-separated texts for each entry. Control characters become spaces, so that a text
+/// cannot end its column or its line.
 pub(crate) fn lines_field<'a, const N: usize>(
     tag: u32,
     entries: impl Iterator<Item = [&'a str; N]>,
@@ -130,7 +132,7 @@ impl FieldContent for Str {
     }
 
     fn take(rest: &mut &[u8]) -> Option<Self> {
-        // Three groups of seven bits hold the longest length.
+        // The length is a varint, and three bytes are enough for the longest string.
         let last = rest.iter().take(3).position(|byte| *byte < 0x80)?;
         let groups = rest.split_off(..=last)?.iter().rev();
         let number = groups.fold(0, |high, byte| (high << 7) | usize::from(byte & 0x7f));

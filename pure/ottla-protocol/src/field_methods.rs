@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use crate::private_fields::{JobStamp, QueueCounts};
 
-/// Lets a type with serde's traits travel in a field of the form `json`. The calling crate needs `serde_json`.
+/// Lets a report type that implements serde's traits be sent as JSON in a tagged field. The calling crate needs `serde_json`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! json_field {
@@ -20,12 +20,12 @@ macro_rules! json_field {
                 $crate::private_fields::$field::is_asked(fields)
             }
 
-            /// The field of the answer.
+            /// Encodes the report as a tagged field for the response.
             pub fn field(&self) -> $crate::RawTaggedField {
                 $crate::private_fields::$field::field(serde_json::to_vec(self).unwrap_or_default())
             }
 
-            /// The report among the tagged fields of an answer. `None` if it is missing or cannot be read.
+            /// Finds the report among the tagged fields of a response. `None` if it is missing or cannot be read.
             pub fn among(fields: &[$crate::RawTaggedField]) -> Option<Self> {
                 serde_json::from_slice($crate::private_fields::$field::among(fields)?).ok()
             }
@@ -34,7 +34,8 @@ macro_rules! json_field {
 }
 
 impl JobStamp {
-    /// Orders two job stamps. `None` if one is missing, or if they have different topic ids and so belong to different logs.
+    /// Compares two job stamps, which are positions in a log, by leader epoch and then by offset. `None` if one is missing, or if
+    /// they have different topic ids and so belong to different logs.
     pub fn compare(one: Option<Self>, other: Option<Self>) -> Option<Ordering> {
         let (one, other) = one.zip(other).filter(|(one, other)| one.topic_id == other.topic_id)?;
         Some((one.leader_epoch, one.offset).cmp(&(other.leader_epoch, other.offset)))

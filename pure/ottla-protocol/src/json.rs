@@ -1,5 +1,5 @@
-//! Converts messages to and from JSON in the format of Kafka's own converters, and creates random messages for tests.
-//! Requests and answers on the network do not use this module.
+//! Converts messages to and from JSON in the format of Kafka's own converters, and creates random messages for tests. Requests and
+//! responses on the network do not use this module.
 
 mod base64;
 mod random;

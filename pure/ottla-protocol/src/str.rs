@@ -17,7 +17,7 @@ pub struct Str {
 }
 
 impl Str {
-    /// Most bytes that a string of the protocol can have. A longer text can be sent only as an error message, which is
+    /// The maximum number of bytes in a string of the protocol. A longer text can be sent only as an error message, which is
     /// shortened.
     pub const BYTES_MAX: usize = i16::MAX as usize;
 

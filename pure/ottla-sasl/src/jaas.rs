@@ -69,7 +69,7 @@ impl LoginModule {
         Ok(())
     }
 
-    /// Whether this is Kafka's module for the mechanism.
+    /// Whether this is Kafka's login module for the SASL mechanism, judging by its class name.
     pub fn serves(&self, mechanism: &str) -> bool {
         let family = mechanism.split('-').next().unwrap_or_default();
         let class = self.class.rsplit('.').next().unwrap_or_default();
@@ -99,7 +99,7 @@ impl LoginModule {
 
     /// The value of an option, such as `username`.
     pub fn option(&self, name: &str) -> Option<&str> {
-        // The last one counts, as in Java.
+        // If an option is repeated, its last value counts, as in Java.
         let mut found = self.options.iter().rev().filter(|(key, _)| key == name);
         found.next().map(|(_, value)| value.as_str())
     }
@@ -223,7 +223,7 @@ fn in_quotes(text: &str) -> String {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Word {
-    /// A word, or a text in quotes.
+    /// A token of the configuration that is a word, or a text in quotes.
     Text(String),
     Sign(char),
 }

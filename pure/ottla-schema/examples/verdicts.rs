@@ -51,7 +51,8 @@ fn answer(pair: &SchemaPair) -> Result<Value, Box<dyn Error>> {
         let payload = BASE64_STANDARD.decode(payload)?;
         let plain = writer.to_json_in(JsonStyle::Plain, &[], &payload)?;
         let standard = writer.to_json(&[], &payload)?;
-        // A decimal comes back in its shortest bytes, so the plain style is compared as text.
+        // Encoding a decimal again gives its shortest bytes, which may differ from the original. So the round trip through the
+        // plain JSON style is compared as JSON text.
         let from_plain = writer.from_json_in(JsonStyle::Plain, &[], &plain)?;
         let survives = writer.from_json(&[], &standard)? == payload
             && writer.to_json_in(JsonStyle::Plain, &[], &from_plain)? == plain;

@@ -32,9 +32,9 @@ pub fn millis_of(text: &str) -> Option<i64> {
 pub enum TimeKind {
     Date,
     TimeOfDay,
-    /// Since 1970 in UTC.
+    /// The nanoseconds count from 1970 in UTC.
     Instant,
-    /// Since 1970 on a clock without a zone.
+    /// The nanoseconds count from 1970 in local time, without a time zone.
     LocalInstant,
 }
 
@@ -50,7 +50,8 @@ impl TimeKind {
         }
     }
 
-    /// An instant needs its zone, and a local one must not have any: a guess would store another time.
+    /// Parses a text into nanoseconds. An instant must have a time zone and a local instant must not, because guessing would store
+    /// a different time.
     pub(crate) fn nanos(self, text: &str) -> Option<i128> {
         match self {
             Self::Date => date_nanos(text),
@@ -76,7 +77,7 @@ impl TimeKind {
     }
 }
 
-/// The point and 3, 6 or 9 digits, or nothing for a whole second.
+/// Formats a fraction of a second as a point and 3, 6 or 9 digits. A whole second gives an empty text.
 pub(crate) fn fraction_text(nanos: u32) -> String {
     let digits = format!(".{nanos:09}");
     digits.trim_end_matches("000").trim_end_matches('.').to_owned()
@@ -103,7 +104,7 @@ fn date_nanos(text: &str) -> Option<i128> {
     Some((i128::from(date.ok()?.to_julian_day()) - EPOCH_DAY) * NANOS_PER_DAY)
 }
 
-/// Java leaves out seconds that are zero.
+/// Parses a time of day. The seconds are optional, because Java leaves them out if they are zero.
 fn time_nanos(text: &str) -> Option<i128> {
     let (hour, rest) = text.split_once(':')?;
     let (minute, rest) = rest.split_once(':').unwrap_or((rest, "00"));
@@ -123,7 +124,7 @@ fn zone_nanos(zone: &str) -> Option<i128> {
     }
 }
 
-/// `02:00`, `0200` or `02`.
+/// Parses a zone offset without its sign: `02:00`, `0200` or `02`.
 fn offset_nanos(text: &str) -> Option<i128> {
     let (hours, rest) = text.split_at_checked(2)?;
     let minutes = if rest.is_empty() { "00" } else { rest.strip_prefix(':').unwrap_or(rest) };

@@ -1,4 +1,4 @@
-//! Refusals of a schema and of a payload.
+//! The errors for an invalid schema, and for a payload that does not fit its schema.
 
 use std::fmt;
 

@@ -36,7 +36,8 @@ impl Incompatibility {
         self.rule.name
     }
 
-    /// Only the new schema can change, so the suggested fix depends on its role.
+    /// Describes the problem and suggests a fix. Only the new schema can be changed, so the fix depends on whether that is the
+    /// reader or the writer.
     pub fn explained(&self, reader_is_new: bool) -> String {
         let place = if self.field.is_empty() { "the top level" } else { &self.field };
         let way_out =

@@ -221,7 +221,7 @@ impl<'de> Visitor<'de> for &mut Literals<'_> {
         Ok(JsonText::Array(items))
     }
 
-    /// Of two members with one name the last counts, as in the parsers of clients.
+    /// If an object has two members with the same name, the last one counts, as in the parsers of clients.
     fn visit_map<A: MapAccess<'de>>(self, mut source: A) -> Result<JsonText, A::Error> {
         let (mut members, mut places) = (JsonMembers::new(), BTreeMap::new());
         while let Some(key) = source.next_key::<String>()? {
@@ -236,7 +236,8 @@ impl<'de> Visitor<'de> for &mut Literals<'_> {
     }
 }
 
-/// A parsed payload can take a hundred times its bytes, so its parts are counted first.
+/// Checks the number of values and objects in a payload before it is parsed, because parsed JSON can take a hundred times the
+/// memory of its text.
 pub(crate) fn check_counts(payload: &[u8]) -> Result<(), PayloadError> {
     if payload.len() <= MAX_JSON_OBJECTS {
         return Ok(());

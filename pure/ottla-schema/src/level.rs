@@ -88,7 +88,7 @@ impl CompatibilityLevel {
                         .map(|found| format!("{roles}: {}", found.explained(false))),
                 );
             }
-            // One version is reason enough, and the others would mostly repeat it.
+            // Stop at the first incompatible version, because the other versions would mostly repeat its reasons.
             if !reasons.is_empty() {
                 break;
             }

@@ -1,4 +1,4 @@
-//! The type of a field, as far as a reader of tables needs it to turn a cell into JSON.
+//! A simplified description of a field's type. The loader of CSV files uses it to turn a cell into JSON that fits the schema.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FieldOutline {
@@ -8,7 +8,7 @@ pub struct FieldOutline {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldKind {
-    /// Also the symbol of an enum, bytes, and a time of day.
+    /// A string. Enum symbols, bytes and times of day also count as text.
     Text,
     Boolean,
     Integer,
@@ -35,7 +35,7 @@ impl FieldKind {
     }
 }
 
-/// The JSON for a field without a value.
+/// What to write into the JSON for a field that has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EmptyField {
     Null,

@@ -99,7 +99,8 @@ impl ParsedSchema {
         }
     }
 
-    /// Its cost grows with the size of the schema, so keep the result for all rows of a table.
+    /// Returns an object for looking up the schema's fields. Building it takes time in proportion to the schema's size, so keep it
+    /// for all rows of a table.
     pub fn fields(&self, path: &[i32]) -> SchemaFields<'_> {
         SchemaFields { schema: self, tree: self.type_tree(path) }
     }
@@ -154,7 +155,8 @@ impl ParsedSchema {
         }
     }
 
-    /// The canonical or the normalized text of this schema when it comes from a generated class, if that may differ.
+    /// Returns the canonical or normalized text that a client's generated class would send for this schema, if that text may
+    /// differ.
     pub(crate) fn as_generated(&self, is_normalized: bool) -> Option<String> {
         match &self.model {
             SchemaModel::Avro(schema) => Some(schema.resolved(is_normalized)),
@@ -171,7 +173,8 @@ impl ParsedSchema {
             && without_options(text) == without_options(&self.canonical)
     }
 
-    /// For a Protobuf descriptor: its text with `map<K, V>`, and whether that text has the same message paths.
+    /// For a Protobuf schema that came as a descriptor, returns its text with the map entry messages written as `map<K, V>`. The
+    /// flag says whether message paths (Confluent's message indexes) mean the same in that text.
     pub(crate) fn with_short_maps(&self) -> Option<(String, bool)> {
         if let SchemaModel::Protobuf(schema) = &self.model {
             schema.with_short_maps()
@@ -316,14 +319,15 @@ impl ParsedSchema {
     }
 }
 
-/// Answers the questions of a reader of tables about the fields of a schema.
+/// Looks up the fields of a schema by name, for the loader of CSV files.
 pub struct SchemaFields<'a> {
     schema: &'a ParsedSchema,
     tree: Option<TypeTree>,
 }
 
 impl SchemaFields<'_> {
-    /// The type of the field to which `names` lead; without any, of the payload. `None` if the schema lacks the field.
+    /// Returns the type of the nested field at the path `names`, or of the whole payload if `names` is empty. `None` if the schema
+    /// lacks the field.
     pub fn outline(&self, names: &[&str]) -> Option<FieldOutline> {
         match &self.schema.model {
             SchemaModel::Json(schema) => schema.outline(names),
@@ -367,7 +371,7 @@ fn check_sizes(text: &str, references: &[(&str, &str)]) -> Result<(), SchemaErro
     }
 }
 
-/// Turns a library's panic over odd input into a refusal. The work changes no shared state, so the schema stays sound.
+/// Turns a library's panic on unusual input into an error. That is safe, because the work changes no shared state.
 fn contained<T, E>(
     error: fn(&'static str) -> E,
     work: impl FnOnce() -> Result<T, E>,

@@ -39,7 +39,7 @@ pub enum ValueType {
     Time(TimeKind),
     Duration,
     List(usize),
-    /// The type of the values. The keys are text.
+    /// A map with text keys. The number is the index of the values' type.
     Map(usize),
     Record(RecordType),
     Union(Vec<usize>),

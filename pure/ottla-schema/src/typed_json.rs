@@ -22,7 +22,8 @@ pub struct TypedJson {
     pub text: String,
     /// Whether a number without a point or an exponent is an integer. JSON Schema has only one kind of number.
     pub has_integers: bool,
-    /// In the order of their offsets in `text`.
+    /// The byte offset in `text` and the real type of each string that stands for a long, a decimal or the like. They are sorted by
+    /// offset.
     marks: Vec<(u32, QuotedType)>,
 }
 
@@ -162,14 +163,14 @@ impl JsonVisitor {
     }
 
     fn put_typed(&mut self, of: QuotedType, text: &str) {
-        // The limit of the JSON is far below 4 GiB.
+        // The offset fits into 32 bits, because the size limit of the JSON is far below 4 GiB.
         let offset = self.begin().len() as u32;
         self.json.marks.push((offset, of));
         push_quoted(&mut self.json.text, text);
     }
 }
 
-/// Most texts need no escape, and so no copy.
+/// Appends a text as a JSON string. Most texts need no escapes, so they are appended directly.
 fn push_quoted(json: &mut String, text: &str) {
     let mut rest = text.as_bytes();
     while let [first, later @ ..] = rest {

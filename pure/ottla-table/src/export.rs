@@ -3,6 +3,8 @@
 //!
 //! Loading such a file must give the same records again. A cell cannot tell null from a missing field, or a list from a text that
 //! looks like one. So the last column has the JSON of each cell that the loader would misread, if there are any.
+//!
+//! A "part" of a record is its key or its value. The "loader" is the code in `load` that reads such a file back.
 
 use std::collections::BTreeMap;
 
@@ -25,10 +27,10 @@ pub const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// The column with the JSON of the cells that do not show their value exactly. It is an object whose names are those of
 /// columns. `key_text` and `value_text` have the text of a whole part, or null for a tombstone.
 pub(crate) const EXACT_COLUMN: &str = "exact_json";
-/// The most columns that Excel and LibreOffice support.
+/// The maximum number of columns that Excel and LibreOffice support.
 const COLUMNS_MAX: usize = 16_384;
 const NAMES_BYTES_MAX: usize = 4 << 20;
-/// A deeper object stays JSON in one cell.
+/// The maximum depth to which nested objects are split into columns. A deeper object stays JSON in one cell.
 const DEPTH_MAX: usize = 16;
 
 #[derive(Debug, Default)]
@@ -50,7 +52,7 @@ pub struct ExportColumns {
 enum ColumnScope {
     #[default]
     All,
-    /// Only the fields inside of keys and values.
+    /// The export has columns only for the fields inside keys and values.
     Fields,
     Chosen,
 }
@@ -71,12 +73,12 @@ impl ExportColumns {
         ExportColumns::named(ColumnScope::All, &place[usize::from(!has_topic)..])
     }
 
-    /// For a file that has other columns for the whole key and value.
+    /// Creates columns only for the fields inside keys and values, for a file that has other columns for the whole key and value.
     pub fn fields() -> ExportColumns {
         ExportColumns::named(ColumnScope::Fields, &[])
     }
 
-    /// Only these columns, which need no first pass.
+    /// Creates exactly the named columns. The caller then needs no first pass over the records.
     ///
     /// # Errors
     /// No record can have such a column.
@@ -165,7 +167,7 @@ impl ExportColumns {
         self.names.is_empty()
     }
 
-    /// With its line end.
+    /// Returns the header line of the CSV file, including its line end.
     pub fn header(&self) -> String {
         let is_plain =
             |name: &str| name.chars().all(|one| one.is_alphanumeric() || "._".contains(one));
@@ -174,7 +176,7 @@ impl ExportColumns {
         }))
     }
 
-    /// With its line end.
+    /// Returns the CSV line of a record, including its line end.
     ///
     /// # Errors
     /// The record has a field that the first pass has not seen, or bytes where a chosen column takes only text.
@@ -245,7 +247,8 @@ impl ExportColumns {
         texts
     }
 
-    /// Whether `key` is chosen where the cell is `key_base64`, and the like. The chosen cell would stay empty.
+    /// Whether `name` is a base64 cell such as `key_base64`, while the user has chosen the text column `key`. The chosen column
+    /// would then stay empty for this record.
     fn has_only_text_for(&self, name: &str) -> bool {
         let Some((part @ ("key" | "value" | "headers"), rest)) = name.split_once("_base64") else {
             return false;
@@ -276,7 +279,8 @@ impl ColumnScope {
             (ColumnScope::All, CellSource::Text(text)) if cell::is_changed(text) => {
                 Some(json::quoted(text))
             }
-            // Such a file is loaded from the columns with the whole key and value.
+            // A file with this scope is loaded from its other columns, which have the whole key and value. So only their exact text
+            // is needed.
             (ColumnScope::Fields, CellSource::Exact(json))
                 if matches!(name, "key_text" | "value_text") && json != "null" =>
             {

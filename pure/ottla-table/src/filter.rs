@@ -31,7 +31,7 @@ struct CompiledFilter {
     env: Arc<Env>,
     expression: IdedExpr,
     plan: FieldPlan,
-    /// The steps that one round of a macro such as `exists` costs.
+    /// The cost of one iteration of a macro such as `exists`, in steps of the work limit.
     round_steps: usize,
 }
 

@@ -20,7 +20,7 @@ pub(crate) fn member<'a>(json: &'a str, name: &str) -> Option<&'a str> {
         .then_some(found)?
 }
 
-/// Looks only at the first character.
+/// Whether the JSON is an object. It checks only the first character.
 pub(crate) fn is_object(json: &str) -> bool {
     json.trim_ascii_start().starts_with('{')
 }

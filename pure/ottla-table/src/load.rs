@@ -1,5 +1,6 @@
-//! Makes a record of each row of a CSV file, or of each document of a JSON file. The file comes in pieces. Its first rows
-//! decide the plan; after them only the current piece and row are kept. Refusals name the flags of `ottla produce`.
+//! Loads a file as records: one record for each row of a CSV file, or for each document of a JSON file. The file arrives in pieces.
+//! Its first rows decide the "plan", which says how the columns are read; after that only the current piece and row are kept in
+//! memory. Error messages name the flags of `ottla produce`.
 
 use ottla_schema::{ParsedSchema, SchemaFields};
 
@@ -39,7 +40,8 @@ pub struct LoadedRow {
     pub number: u64,
     /// JSON if the key has a schema, otherwise the text of the field.
     pub key: Option<Vec<u8>>,
-    /// Only an export has tombstones, values that are not JSON, and the further fields.
+    /// The record's value. Only a file that Ottla has exported can give a tombstone (`None`) or a value that is not JSON, or set
+    /// the fields below.
     pub value: Option<Vec<u8>>,
     pub headers: Vec<LoadedHeader>,
     pub partition: Option<i32>,
@@ -160,7 +162,7 @@ impl PendingText {
         &self.text[self.start..]
     }
 
-    /// The reason why an unfinished row will never be complete.
+    /// Fails if the unfinished row can never be completed, because the input has an error or the row is too large.
     fn check_open(&self) -> Result<(), String> {
         match &self.fault {
             Some(fault) => Err(fault.clone()),

@@ -59,7 +59,7 @@ impl<'a> PartView<'a> {
     }
 }
 
-/// The console shows the same bytes as a number.
+/// Whether the bytes look like a big-endian integer and not like text. The console shows the same bytes as a number.
 fn looks_like_integer(bytes: &[u8]) -> bool {
     matches!(bytes.len(), 2 | 4 | 8)
         && bytes.iter().any(|byte| *byte < b' ' && !b"\t\n\r\x1b".contains(byte))

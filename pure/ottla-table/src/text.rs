@@ -87,7 +87,8 @@ impl TextDecoder {
         self.decode(&pending, is_last, out)
     }
 
-    /// Moves ASCII to `out` while the encoding is still undecided.
+    /// Tries to detect the encoding, and returns `None` if it is still undecided. Meanwhile it moves the leading ASCII text to
+    /// `out`.
     fn decide(
         &mut self,
         is_last: bool,

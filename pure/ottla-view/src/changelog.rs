@@ -1,10 +1,14 @@
-//! The entries of a view in the order of their changes. They lie in chunks, so that growth never copies all of them.
+//! The changelog of a view. A view is an in-memory table with the latest record of each key of a compacted topic, and its changelog
+//! lists the entries in the order in which they changed. This is not a Kafka topic.
+//!
+//! The entries are stored in chunks, so that growth never copies all of them. An entry is "obsolete" once it has been replaced or
+//! removed.
 
 use std::ops::Index;
 
 use crate::entry::{Entry, EntryState};
 
-/// The position of an entry in the changelog. It holds until the next compaction.
+/// The index of an entry in the changelog. It stays valid until the changelog is next compacted.
 pub(crate) type Position = u32;
 
 #[derive(Debug, Default)]

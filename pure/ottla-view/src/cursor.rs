@@ -1,4 +1,6 @@
-//! A reader that first gets all current records of a view, and then each change.
+//! A reader that first gets all current records of a view, and then each change. A view is an in-memory table with the latest
+//! record of each key of a compacted topic. Its "changelog" lists the entries in the order in which they changed, and each change
+//! has a sequence number.
 //!
 //! The changelog has only the newest entry of each key. So a slow reader skips the values in between, and costs no memory. But each
 //! write moves its key to the end of the changelog, and a reader that never gets there would never see the busiest keys. So the
@@ -10,11 +12,11 @@ use crate::view::KeyView;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeCursor {
-    /// The last change when the reader began. The reader has never seen a key that was deleted before.
+    /// The number of the view's last change when the reader began. The reader has never seen a key that was deleted before that.
     began_at: u64,
     /// The reader has all values up to this change, or newer ones of the same keys.
     values_through: u64,
-    /// The same for deletions. It is ahead only during a scan.
+    /// The reader has all deletions up to this change. It is ahead of `values_through` only during a scan.
     deletions_through: u64,
     scan: Option<KeyScan>,
     has_scanned: bool,
@@ -140,6 +142,7 @@ impl ChangeCursor {
     }
 }
 
-/// The most entries that one read visits, so that a reader of few keys does not lock the view while it skips all others.
+/// The maximum number of entries that one read visits, so that a reader of few keys does not lock the view for long while it skips
+/// all others.
 const VISITED_MAX: usize = 10_000;
 const LAG_MIN: usize = 256;

@@ -1,4 +1,5 @@
-//! The positions of the current entries, sorted by key and then by partition.
+//! The index of a view, which is an in-memory table with the latest record of each key. The index holds the positions of the
+//! current entries in the view's changelog, sorted by key and then by partition.
 //!
 //! A `BTreeMap` would need a second copy of each key. This list compares the keys in the changelog instead, and costs about six
 //! bytes for each. It is cut into chunks, so that an insertion moves few positions.

@@ -1,4 +1,5 @@
-//! The last record of each key of a compacted topic, like a KTable of Kafka Streams. Begin to read in `view`. ADR 61 has the reasons.
+//! An in-memory table (a "view") with the last record of each key of a compacted topic, like a KTable of Kafka Streams. Start
+//! reading at the module `view`. ADR 61 has the reasons.
 //!
 //! A module uses only modules that stand before it in this file.
 

@@ -1,4 +1,7 @@
-//! The view of one topic.
+//! The view of one topic: an in-memory table with the latest record of each key.
+//!
+//! The entries are stored in a "changelog", an in-memory list in the order of their changes, where each change has a sequence
+//! number. The changelog also remembers deleted keys for a while, so that readers can learn about them.
 
 use crate::changelog::{Changelog, Position};
 use crate::entry::{Entry, EntryState, NewRecord};
@@ -126,5 +129,5 @@ fn deletion_bytes(entry: &Entry) -> usize {
     size_of::<Entry>() + entry.heap_bytes()
 }
 
-/// Even a small view remembers some thousand deletions.
+/// Deletions may always take this much memory, so that even a small view remembers a few thousand of them.
 const DELETION_BYTES_MIN: usize = 256 << 10;

@@ -15,12 +15,12 @@ use serde::{Deserialize, Serialize};
 pub(super) struct ActionForm(BTreeMap<String, String>);
 
 impl ActionForm {
-    /// Exactly as it was typed; empty if the form lacks the field.
+    /// Returns a field exactly as it was typed, or an empty text if the form lacks the field.
     pub(super) fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    /// Without the spaces around it.
+    /// Returns a field without the spaces around it. Fails if it is empty.
     pub(super) fn required(&self, name: &str) -> HttpResult<&str> {
         let text = Some(self.text(name).trim()).filter(|text| !text.is_empty());
         text.ok_or_else(|| HttpError::new(422, format!("fill in the {}", name.replace('_', " "))))
@@ -94,9 +94,9 @@ impl ConsoleChange {
         ChangeAnswer { command: self.command.to_string(), preview: self.preview, done: None }
     }
 
-    /// `typed` is the field `confirm`.
+    /// Applies the change. `typed` is the text of the field `confirm`, which must match if the change needs a confirmation.
     pub(super) async fn make(self, typed: &str) -> HttpResult<ChangeAnswer> {
-        // A field of one line cannot take control characters.
+        // Ignore control characters in the comparison, because the user cannot type them into a one-line field.
         let typeable = |text: &str| text.replace(char::is_control, "");
         if self.confirmation.is_some_and(|name| typeable(&name) != typeable(typed)) {
             return Err(HttpError::new(422, "type the exact name to confirm"));

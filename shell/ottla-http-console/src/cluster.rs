@@ -25,9 +25,9 @@ use super::change::{ActionForm, ChangeDone, ConsoleChange};
 use super::frame;
 use super::watched::{ConsoleWatches, gaps};
 
-/// The most rows in tables without pagination.
+/// The maximum number of rows in tables without pagination.
 const ROWS_MAX: usize = 200;
-/// The most nodes or directories that the sentence about a problem names.
+/// The maximum number of nodes or directories that the sentence about a problem names.
 const PLACES_MAX: usize = 5;
 
 pub(super) fn routes(watches: &Arc<ConsoleWatches>) -> Vec<HttpRoute> {
@@ -107,7 +107,8 @@ async fn page(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<C
     })
 }
 
-/// Partitions are only counted: the table names those that the user may see.
+/// Describes each problem of the cluster in a sentence. Affected partitions are only counted, because the table names those that
+/// the user may see.
 fn problems(status: &ClusterStatus) -> Vec<String> {
     let sentences = status.problems().into_iter().map(|one| match one.places.len() {
         count if count > PLACES_MAX || one.problem.starts_with("partitions") => {

@@ -118,7 +118,8 @@ fn reads(call: &HttpCall, measure: &GroupsMeasurement) -> Vec<FlowLink> {
     links
 }
 
-/// Keeps the links that match, and those on the other side of their topics.
+/// Keeps the graph's edges that match the search. For a matching producer it also keeps the groups that read its topics, and the
+/// reverse.
 fn keep_found(query: &TableQuery, links: &mut Vec<FlowLink>) {
     let is_found = |link: &FlowLink| {
         query.matches(&link.topic)

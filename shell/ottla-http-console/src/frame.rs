@@ -53,7 +53,7 @@ fn wanted_format(call: &HttpCall) -> HttpResult<String> {
     Ok(call.query("format")?.unwrap_or_else(|| usual.to_owned()))
 }
 
-/// Whether the page is requested as a JSON or CSV file. A file has no way to say that it is incomplete.
+/// Whether the page is requested as a CSV file. Such a file has no way to say that it is incomplete.
 pub(super) fn is_export(call: &HttpCall) -> bool {
     call.queries("format").next().is_some_and(|format| format == "csv")
 }
@@ -135,7 +135,8 @@ where
     HttpRoute::new((Method::POST, pattern), right, summary, serve)
 }
 
-/// Only a script of the console's own origin can send such a body: a form of another site cannot name this type.
+/// Parses the JSON body of a form, and rejects requests from other sites (CSRF). An HTML form of another site cannot send the
+/// content type `application/json`.
 pub(super) fn form_of(call: &HttpCall) -> HttpResult<ActionForm> {
     if !matches!(call.header("sec-fetch-site"), None | Some("same-origin")) {
         return Err(HttpError::new(403, "only the console's own pages may send its forms"));

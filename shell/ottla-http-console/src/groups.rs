@@ -31,9 +31,9 @@ use crate::stats::lag_of;
 mod changes;
 mod queue;
 
-/// The most topics that a row of the list names.
+/// The maximum number of topics that a row of the list names.
 const NAMED_TOPICS_MAX: usize = 3;
-/// The most rows in those tables of a group that have no pagination.
+/// The maximum number of rows in those tables of a group that have no pagination.
 const ROWS_MAX: usize = 200;
 const EVENTS_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -291,7 +291,7 @@ fn topics(group: &GroupOverview) -> Vec<GroupTopicLine> {
 
 fn members(group: &GroupOverview) -> Vec<MemberLine> {
     let mut members: Vec<_> = group.members.iter().map(|member| (member, None::<i64>)).collect();
-    // The workers of a share group share their partitions, so none has a lag of its own.
+    // The members of a share group share their partitions, so no member has a lag of its own.
     let rows = group.partitions.iter().filter(|_| !group.is("share"));
     for (at, unread) in rows.filter_map(|row| row.member.zip(row.unread())) {
         members[at].1 = Some(members[at].1.unwrap_or(0).saturating_add(unread));

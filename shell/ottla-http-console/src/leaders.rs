@@ -42,7 +42,7 @@ pub(super) struct TopicLeaders {
 /// The limits of a fetch from one leader.
 pub(super) struct FetchLimits {
     pub(super) leader: i32,
-    /// Partition, offset and most bytes.
+    /// For each partition to fetch: its index, the fetch offset and the maximum number of bytes.
     pub(super) wanted: Vec<(i32, i64, usize)>,
     pub(super) bytes_max: usize,
     pub(super) wait: Duration,
@@ -68,7 +68,7 @@ impl TopicLeaders {
         })
     }
 
-    /// Leaves out the partitions without a leader.
+    /// Groups partitions by the id of their leader. Partitions without a leader are left out.
     pub(super) fn by_leader(
         &self,
         partitions: impl IntoIterator<Item = i32>,
@@ -119,7 +119,7 @@ impl TopicLeaders {
             .collect()
     }
 
-    /// The first and the next offset of the partitions that answer.
+    /// Returns the log start offset and the end offset of each partition whose leader responds.
     pub(super) async fn bounds(&self, partitions: &[i32]) -> BTreeMap<i32, (i64, i64)> {
         let (starts, ends) = tokio::join!(biased; self.offsets(partitions, EARLIEST), self.offsets(partitions, LATEST));
         ends.into_iter()
@@ -149,8 +149,8 @@ impl TopicLeaders {
             .collect()
     }
 
-    /// Like [`Self::fetch`], but each answer names the aborted transactions below its last stable offset. A leader
-    /// names them only to a reader of committed records, so the later records take a second request.
+    /// Like [`Self::fetch`], but each partition's response lists the aborted transactions below its last stable offset. A leader
+    /// lists them only for `read_committed` fetches, so the later records take a second request.
     pub(super) async fn fetch_with_outcomes(
         &self,
         mut order: FetchLimits,
@@ -163,7 +163,8 @@ impl TopicLeaders {
             .filter(|one| one.last_stable_offset < one.high_watermark)
             .map(|one| (one.partition_index, one.last_stable_offset))
             .collect();
-        // Only the first partition gets a batch of any size. Another may have got nothing because of the limits.
+        // Only the first partition of a fetch is guaranteed a batch regardless of its size. Another partition may have returned
+        // nothing just because of the byte limits.
         let first = order.wanted.first().map(|(index, ..)| *index);
         let first = first.filter(|_| has_no_records(&answers));
         order.wanted.retain(|(index, offset, _)| {
@@ -219,7 +220,7 @@ impl TopicLeaders {
             *records = self.memory.hold_if_large(records.len())?.with(std::mem::take(records));
         }
         if let Ok(millis @ 1..) = u64::try_from(answer.throttle_time_ms) {
-            // Here an answer without records does not mean that the log has none.
+            // The response is throttled, so a partition without records does not mean that its log has none.
             partitions.retain(|one| !is_empty(one));
             self.client.env().sleep(Duration::from_millis(millis)).await;
         }
@@ -265,7 +266,7 @@ pub(super) fn has_no_records(answers: &[PartitionData]) -> bool {
     answers.iter().all(|one| one.records.as_ref().is_none_or(|bytes| bytes.is_empty()))
 }
 
-/// Whether an answer has neither records nor an error.
+/// Whether a partition's fetch response has neither records nor an error.
 fn is_empty(answer: &PartitionData) -> bool {
     answer.error_code == 0 && answer.records.as_ref().is_none_or(|bytes| bytes.is_empty())
 }

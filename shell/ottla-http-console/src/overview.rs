@@ -1,4 +1,4 @@
-//! The first page.
+//! The console's overview page, which is the first one that a user sees.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use ottla_protocol::acl::CLUSTER_NAME;
 use super::{frame, health, topics};
 use crate::stats::{self, ClusterStats};
 
-/// The rows of each of the two lists.
+/// The maximum number of rows in the list of busiest topics, and in the list of slowest groups.
 const LISTED_MAX: usize = 5;
 
 pub(super) fn routes() -> Vec<HttpRoute> {
@@ -112,7 +112,8 @@ fn groups(call: &HttpCall, stats: &ClusterStats) -> Vec<SlowGroup> {
     lines.collect()
 }
 
-/// Prefers a listener that the brokers do not use themselves. Without an advertised host it takes the browser's.
+/// Returns the bootstrap address that the page suggests to new users. It prefers a listener other than the inter-broker one. If
+/// that has no advertised host, it uses the host from the browser's request.
 fn first_steps(call: &HttpCall, image: &MetadataImage) -> Option<FirstSteps> {
     let config = call.started.as_ref()?.gateway.config();
     let listeners = config.served_listeners().filter(|one| !one.is_controller);

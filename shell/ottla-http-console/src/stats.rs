@@ -1,5 +1,7 @@
 //! Cluster-wide statistics that the console's pages share (ADR 41). One thread collects them when a page asks, so a page costs the
 //! same with any number of topics and viewers. The thread also records this node's history of samples.
+//!
+//! A "survey" measures the lag of all consumer groups. A "sample" is one point of a node's recent history, such as its rates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -49,9 +51,9 @@ pub(crate) struct ClusterStats {
     /// False if the survey of the groups has failed, or none has ended yet.
     pub(crate) has_groups: bool,
     pub(crate) topics: BTreeMap<Str, TopicActivity>,
-    /// The brokers that have answered.
+    /// The statistics of each broker that has responded.
     pub(crate) nodes: BTreeMap<i32, NodeStats>,
-    /// Unfenced brokers whose answers are missing or incomplete.
+    /// The unfenced brokers whose responses are missing or incomplete.
     pub(crate) silent: BTreeSet<i32>,
 }
 
@@ -69,9 +71,10 @@ pub(crate) struct TopicBacklog {
 }
 
 pub(crate) struct NodeStats {
-    /// By this node's clock. Empty for a broker of Apache Kafka or of an earlier release.
+    /// The node's recent samples, with times by the clock of this node. It is empty for a broker of Apache Kafka or of an earlier
+    /// release.
     pub(crate) history: Vec<ActivitySample>,
-    /// Without their topics.
+    /// The node's log directories, without their lists of topics.
     pub(crate) dirs: Vec<DescribeLogDirsResult>,
     pub(crate) findings: Vec<NodeFinding>,
 }

@@ -1,4 +1,5 @@
-//! One topic: the head of its pages, its partitions, settings and groups, its emptying and its deletion.
+//! The console's pages of one topic (their shared heading, partitions, settings and groups), and the actions that empty or delete
+//! it.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The waits of produce and fetch requests in the last seconds.
+//! The page that shows where produce and fetch requests have spent their time in the last seconds.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

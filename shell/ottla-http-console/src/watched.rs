@@ -75,7 +75,8 @@ impl<T: WatchedMeasurement> MeasureLoop<T> {
             drop(node.env.spawn_dedicated("ottla-watch", Arc::clone(self).repeat(admin)));
         }
         let mut latest = self.latest.subscribe();
-        // The first measurement may have begun before the request, and lack a group that the caller knows of.
+        // Wait for two measurements, because the first may have begun before the request, and so may lack a group that the caller
+        // knows of.
         let mut changes = latest.clone();
         let fresh = async {
             for _ in 0..2 {
@@ -94,7 +95,7 @@ impl<T: WatchedMeasurement> MeasureLoop<T> {
         Ok(latest.transpose()?)
     }
 
-    /// Ends the pause, because the console has changed the cluster.
+    /// Makes the thread measure again at once, because the console has changed the cluster.
     pub(super) fn invalidate(&self) {
         self.changed.notify_one();
     }
@@ -169,7 +170,7 @@ pub(super) struct ClusterMeasurement {
 }
 
 impl WatchedMeasurement for ClusterMeasurement {
-    /// Long, because each measurement logs in at every node.
+    /// The pause between two measurements is long, because each one logs in at every node.
     const PAUSE: Duration = Duration::from_secs(4);
 
     async fn take(admin: &Admin<OsEnv>, _: Option<&Self>) -> ottla_client::Result<Self> {

@@ -1,4 +1,5 @@
-//! The current value of a key in a compacted topic, and pages of such keys. The records look like events.
+//! The routes that return the current value of a key in a compacted topic, and pages of such keys. The records have the same JSON
+//! form as in event streams.
 
 use hyper::Method;
 use ottla_http::route::{HttpRoute, RouteRight};

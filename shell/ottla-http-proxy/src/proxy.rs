@@ -31,7 +31,7 @@ pub(crate) fn routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {
     v2::routes(state).into_iter().chain(v3::routes(state)).map(limited).collect()
 }
 
-/// Whether an unknown field beside a list of records is meant for all of them.
+/// Whether an unknown top-level field of a produce request looks like a record's field that the caller meant for all records.
 fn is_of_record(name: &str) -> bool {
     let name = spelling::normalized(name);
     ["key", "value", "partition", "partitionid", "header", "timestamp"].contains(&name.as_str())

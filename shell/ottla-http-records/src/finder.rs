@@ -21,9 +21,9 @@ use parking_lot::Mutex;
 
 use crate::context::context_in;
 
-/// Most subjects of one schema that an event remembers.
+/// The maximum number of subjects of one schema that an event remembers for the permission check.
 const SUBJECTS_MAX: usize = 256;
-/// Most schemas that a finder keeps parsed, beside the registry's cache.
+/// The maximum number of parsed schemas that a finder keeps, in addition to the registry's cache.
 const RECENT_MAX: usize = 4;
 
 /// Finds and caches schemas for the duration of one read.
@@ -33,16 +33,16 @@ pub struct SchemaFinder {
     config: Arc<BrokerConfig>,
     pub reader: SchemaAudience,
     recent: Mutex<Vec<(SchemaAndTopic, OwnedSchema)>>,
-    /// Many numbers look like the id of a schema, and each unknown one costs a request. A schema is older than its
-    /// records, so an id stays unknown for all records of a read.
+    /// The lookups that have failed. They are cached because binary data often looks like a schema id, and each unknown id costs a
+    /// request. A schema is registered before its records are written, so the result holds for the whole read.
     unknown: Mutex<BTreeMap<SchemaAndTopic, HttpError>>,
     used: Mutex<Vec<SchemaOwners>>,
 }
 
-/// The readers of the decoded records. It matters only on a node with ACLs.
+/// Says who will see the decoded records, and so which schemas may be used. It matters only on a node with ACLs.
 #[derive(Clone)]
 pub enum SchemaAudience {
-    /// All who may read the topic.
+    /// Everyone who may read the topic will see the records.
     Topic,
     Caller(Arc<StartedNode>, HttpCaller),
     /// Readers who are later checked against the result of [`SchemaFinder::take_used`].
@@ -62,7 +62,8 @@ pub enum SchemaName {
 
 /// The name of a schema, and the topic of the record.
 type SchemaAndTopic = (SchemaName, String);
-/// The owners are known only if a reader has to be checked against them.
+/// A parsed schema, and the subjects that it belongs to. The subjects are set only if a reader's permission on them must be
+/// checked.
 type OwnedSchema = (Arc<ParsedSchema>, Option<SchemaOwners>);
 
 impl SchemaFinder {

@@ -14,7 +14,7 @@ struct SchemaHead {
 pub(super) fn record_name(schema: &ParsedSchema) -> Option<String> {
     let text = schema.canonical();
     let head = || serde_json::from_str::<SchemaHead>(text).unwrap_or_default();
-    // In the canonical text, only the statements of the file begin a line.
+    // In Protobuf's canonical text, only top-level statements are not indented.
     let statement = |keyword: &str| {
         let rest = text.lines().find_map(|line| line.strip_prefix(keyword))?;
         rest.split([' ', ';']).next().map(str::to_owned)

@@ -177,7 +177,7 @@ pub fn is_long_work<'a>(
     })
 }
 
-/// The memory to write bytes in a format without schemas. A control character takes six bytes in a string of JSON.
+/// The maximum memory for writing bytes as JSON without a schema. A control character takes six bytes in a JSON string.
 pub fn plain_memory_bytes(bytes: &[u8]) -> usize {
     bytes.len().saturating_mul(6)
 }

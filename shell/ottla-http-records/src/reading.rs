@@ -18,8 +18,8 @@ use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchError, BatchHeader, Compression, RecordIter, RecordRefs, decompress,
 };
 
-/// The bytes that one poll unpacks on a network thread. The memory that a reader has for its fetch covers a batch of
-/// this size without compression.
+/// The maximum number of bytes that one poll decompresses on a network thread. The memory that a reader has reserved for its fetch
+/// also covers an uncompressed batch of this size.
 const INLINE_BYTES_MAX: usize = 1 << 20;
 /// A header takes at least two bytes in a batch, and this many in a decoded record.
 const HEADER_BYTES: usize = size_of::<(Str, Option<Bytes>)>();
@@ -106,9 +106,10 @@ pub async fn unpack_jobs(
 /// batches and frees their memory.
 struct CountingOpener<'a> {
     memory: &'a Arc<HttpMemory>,
-    /// The bytes that the next batch may have.
+    /// The maximum decompressed size of the next batch.
     bytes_max: usize,
-    /// The same for all batches after the first. A poll can leave them for the next one.
+    /// The maximum decompressed size of each batch after the first. It can be small, because a poll can leave a larger batch for
+    /// the next poll.
     later_bytes_max: usize,
     refusal: Option<HttpError>,
 }

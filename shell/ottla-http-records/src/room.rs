@@ -8,13 +8,14 @@ use ottla_schema::{ParsedSchema, SchemaFormat};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Bytes of a parsed value of JSON, and the further bytes of an object.
+/// The memory of one parsed JSON value, and the additional memory of one object.
 const VALUE_BYTES: usize = 160;
 const OBJECT_BYTES: usize = 640;
-/// The values that one byte of a payload can stand for, and those of an empty payload. Avro's `null` takes no bytes.
+/// The maximum number of values that one byte of an Avro payload can decode to, and the number allowed on top of that for any
+/// payload. Avro's `null` takes no bytes.
 const AVRO_VALUES_PER_BYTE: usize = 128;
 const VALUES_WITHOUT_BYTES: usize = 10_000;
-/// Most schemas of one read whose longest name is remembered.
+/// The maximum number of schemas of one read for which the length of the longest name is cached.
 const MEASURED_MAX: usize = 16;
 
 /// The memory needed to encode a payload from JSON.
@@ -44,7 +45,8 @@ impl DecodeBudget {
         DecodeBudget { workers: Arc::clone(workers), measured: Mutex::default() }
     }
 
-    /// Waits for the memory to make JSON from a payload, in which each value repeats its name.
+    /// Waits until there is enough memory to convert a payload to JSON. The estimate assumes that each value is written with the
+    /// schema's longest name.
     ///
     /// # Errors
     /// See [`to_encode`].

@@ -72,7 +72,7 @@ impl<'a> WriterSchemas<'a> {
         WriterSchemas { call, found: BTreeMap::new(), record_names: BTreeMap::new() }
     }
 
-    /// With a `format`, a schema of another one is refused.
+    /// Finds the schema for writing records to a subject. If `format` is given, a schema of another format is rejected.
     pub async fn find(
         &mut self,
         subject: &str,
@@ -135,7 +135,7 @@ impl<'a> WriterSchemas<'a> {
         self.call.require(operation, AclResourceType::Topic, subject.topic()).map(|()| subject)
     }
 
-    /// Returns the version.
+    /// Registers a schema, and returns its version.
     async fn register(
         &self,
         subject: &Subject,

@@ -1,5 +1,5 @@
-//! Finds the topic and the partition of a request in this node's metadata. A client would retry an unknown one until
-//! its time is over. Callers must have checked a right on the topic: the answer tells whether it exists.
+//! Finds the topic and the partition of a request in this node's metadata, because a Kafka client would retry an unknown one until
+//! it times out. Callers must have checked a permission on the topic, because the result reveals whether it exists.
 
 use ottla_client::TopicPartition;
 use ottla_http::call::HttpCall;

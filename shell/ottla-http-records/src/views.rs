@@ -21,7 +21,7 @@ mod loader;
 use registry::ViewRegistry;
 pub use topic_view::{Freshness, TopicView, ViewHandle, record_of};
 
-/// Gives a node its registry of views.
+/// Creates the node's table of views. It is called when the node has started.
 pub fn start(node: &mut StartedNode) {
     let registry = ViewRegistry::new(node);
     node.parts.insert(Arc::new(registry));

@@ -11,7 +11,7 @@ pub(super) async fn formats(_: SchemaCall) -> HttpResult<HttpResponse> {
     show(&["JSON", "PROTOBUF", "AVRO"])
 }
 
-/// Without an association, serializers use the topic's name for the subject.
+/// Returns an empty list of associations between topics and subjects. Serializers then derive the subject from the topic's name.
 pub(super) async fn associations(_: SchemaCall) -> HttpResult<HttpResponse> {
     show(&json!([]))
 }

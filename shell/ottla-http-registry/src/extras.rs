@@ -7,10 +7,10 @@ use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use serde_json::value::RawValue;
 
-/// Most names in a warning, and the most characters of each.
+/// The maximum number of names in a warning, and the maximum number of characters in each.
 const NAMED_MAX: usize = 8;
 const NAME_CHARS_MAX: usize = 64;
-/// The fields of an answer, which tools send back with a schema.
+/// Fields of a response that tools send back along with a schema.
 const ECHOED: [&str; 5] = ["subject", "guid", "ts", "deleted", "maxId"];
 /// Confluent's fields and parameters for tags inside the text of a schema.
 const OF_TAGS: [&str; 5] =
@@ -19,7 +19,7 @@ const OF_TAGS: [&str; 5] =
 /// The members of a body.
 pub(super) type BodyMembers<'a> = BTreeMap<String, &'a RawValue>;
 
-/// Returns the names that are ignored.
+/// Checks the unknown fields of a request body, and returns the names of those that are ignored.
 pub(super) fn check_body(members: &BodyMembers<'_>, known: &[&str]) -> HttpResult<Vec<String>> {
     let given = members.iter().map(|(name, value)| (name.as_str(), value.get()));
     let given: Vec<_> = given.filter(|(name, _)| !ECHOED.contains(name)).collect();
@@ -77,7 +77,7 @@ fn validate(
         let spelled = normalize(&name);
         let is_absent = |own: &&&str| given.iter().all(|(name, _)| name != *own);
         let meant = known.iter().find(|own| normalize(own) == spelled).filter(is_absent);
-        // Avro is the type of a schema without one.
+        // A misspelled field with the value `"AVRO"` is harmless, because Avro is the default schema type.
         let meant = meant.filter(|_| *value != "\"AVRO\"");
         let advice = match meant {
             _ if OF_TAGS.contains(&&*name) => {

@@ -13,7 +13,7 @@ use serde_json::json;
 use super::request::SchemaCall;
 use super::schema_response::{ResponseScope, SchemaResponse, show};
 
-/// Limit for the text of the schemas in one answer.
+/// The maximum total size of the schema texts in one response.
 const LISTED_BYTES_MAX: usize = 32 << 20;
 
 pub(super) async fn schema(call: SchemaCall) -> HttpResult<HttpResponse> {
@@ -116,7 +116,7 @@ async fn every(call: &SchemaCall) -> HttpResult<Vec<SubjectVersion>> {
     if found.is_empty() { Err(denied(call)) } else { Ok(found) }
 }
 
-/// The versions with the id or the guid of the path that the caller may see.
+/// Returns the versions that have the id or guid in the URL, and that the caller may see.
 fn visible(
     call: &SchemaCall,
     registry: &Registry,

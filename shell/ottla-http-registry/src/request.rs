@@ -48,7 +48,7 @@ impl SchemaCall {
         })
     }
 
-    /// Checks the query against the route's `rows`, runs the handler, and completes its answer.
+    /// Checks the query against the route's known parameters (`rows`), runs the handler, and adds the headers of its response.
     pub(super) async fn answer<F>(
         self,
         rows: &[(&str, &str, &str)],
@@ -114,7 +114,8 @@ impl SchemaCall {
         }
     }
 
-    /// The parameter `subjectPrefix`. Outside a context it is `default` if it is missing.
+    /// Returns the parameter `subjectPrefix`, qualified with the context in the URL. If the request has neither, it returns the
+    /// argument `default`.
     pub(super) fn prefix(&self, default: &str) -> String {
         let prefix = self.http.queries("subjectPrefix").next();
         if self.http.parameter("context").is_empty() {
@@ -123,7 +124,7 @@ impl SchemaCall {
         self.in_context(prefix.as_deref().unwrap_or_default()).to_string()
     }
 
-    /// Python's clients write `True`.
+    /// Reads a boolean query parameter. It ignores case, because Python's clients write `True`.
     pub(super) fn flag(&self, name: &str) -> bool {
         self.http.queries(name).next().is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
@@ -155,7 +156,8 @@ impl SchemaCall {
         self.response_in_format(version, |version| registry.parsed(version))
     }
 
-    /// A format for another type of schema gives the stored text, as clients ask before they know the type.
+    /// Returns a version with its schema in the requested `format`. A format that is meant for another schema type gives the stored
+    /// text, because clients ask before they know the type.
     pub(super) fn response_in_format(
         &self,
         version: SubjectVersion,
@@ -204,7 +206,7 @@ impl SchemaCall {
         self.http.require(operation, AclResourceType::Topic, subject.topic())
     }
 
-    /// The right to change a whole context.
+    /// Requires the permission that is needed to change a whole context.
     pub(super) fn require_administrator(&self) -> HttpResult<()> {
         if self.is_standalone {
             return Ok(());

@@ -11,7 +11,7 @@ pub(super) const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 pub(super) struct SchemaResponse {
     pub(super) of: SubjectVersion,
     text: Option<String>,
-    /// The references name their context.
+    /// Whether the subjects of the references are written with their context.
     is_qualified: bool,
     pub(super) scope: ResponseScope,
     pub(super) max_id: Option<i32>,

@@ -21,7 +21,8 @@ pub const HTML: &str = "text/html; charset=utf-8";
 
 pub enum HttpBody {
     Whole(Bytes),
-    /// The connection polls the writer only when it wants a piece, and drops it when the client is gone.
+    /// A streamed body. The connection polls its writer only when it wants the next chunk, and drops the writer when the client is
+    /// gone.
     Stream {
         writer: Option<StreamWriter>,
         pieces: mpsc::Receiver<Bytes>,

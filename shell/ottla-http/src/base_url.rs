@@ -2,7 +2,8 @@
 
 use hyper::HeaderMap;
 
-/// An extension of the requests to a node that has a prefix: `ottla.http.path`, and the path as it has arrived.
+/// A request extension that is added if the node has a path prefix. It holds `ottla.http.path`, and the request's path before the
+/// prefix was stripped.
 #[derive(Clone)]
 pub(crate) struct PrefixedPath {
     pub(crate) own_prefix: String,

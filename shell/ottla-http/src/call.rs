@@ -20,7 +20,7 @@ use crate::started::StartedNode;
 use crate::work::{self, HttpWork, SHORT_BYTES_MAX, WorkOwner};
 use crate::{base_url, fields};
 
-/// Most warnings in a response.
+/// The maximum number of warnings in a response.
 const WARNINGS_MAX: usize = 8;
 
 pub struct HttpCall {

@@ -29,7 +29,7 @@ use crate::{monitoring, parameters, request_body};
 
 /// Limit for the path and the headers of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
-/// Smaller answers are not worth the time of gzip.
+/// Responses below this size are not compressed, because gzip is not worth its time for them.
 const PACKED_BYTES_MIN: usize = 8 << 10;
 
 pub(crate) struct HttpDispatcher {
@@ -37,7 +37,7 @@ pub(crate) struct HttpDispatcher {
     pub(crate) table: Arc<RouteTable>,
     /// Empty while the node starts.
     pub(crate) started: OnceLock<Arc<StartedNode>>,
-    /// Set in a process without a node. It has no users, so its routes are open to all.
+    /// The memory budget of a process that serves HTTP without a node. Such a process has no users, so its routes are open to all.
     pub(crate) own_memory: Option<Arc<HttpMemory>>,
     pub(crate) rules: AdmissionRules,
     pub(crate) prefixes: PathPrefixes,

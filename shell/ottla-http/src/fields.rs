@@ -15,10 +15,10 @@ use serde_json::value::RawValue;
 
 use crate::spelling;
 
-/// The most distinct unknown fields in a body, and the most characters of a name that are compared.
+/// The maximum number of distinct unknown fields in a body, and the maximum number of characters of a name that are compared.
 const UNKNOWN_MAX: usize = 100;
 const NAME_CHARS_MAX: usize = 64;
-/// Most fields that a warning names.
+/// The maximum number of fields that a warning names.
 const NAMED_MAX: usize = 10;
 pub const IGNORED: &str = "these fields are unknown and were ignored";
 

@@ -19,7 +19,7 @@ impl<K: Ord + Clone, V: Clone> IdleTable<K, V> {
         IdleTable { entries_max, entries: Mutex::default() }
     }
 
-    /// In a full table, a new entry replaces the one that was unused for longest.
+    /// Returns the value for a key, and creates it if necessary. In a full table, a new entry replaces the least recently used one.
     pub fn get(&self, key: &K, now: MonoTime, make: impl FnOnce() -> V) -> V {
         let mut entries = self.entries.lock();
         if let Some((value, used_at)) = entries.get_mut(key) {

@@ -24,7 +24,7 @@ pub struct HttpPeer {
     pub(crate) login: Mutex<Option<(Option<HeaderValue>, CallerLogin)>>,
     /// The deadline by which the client must have read the metrics page that is being sent.
     pub(crate) page_until: Mutex<Option<MonoTime>>,
-    /// A handler sets this if it needs `has_left`. It costs a read, so other connections do without.
+    /// A handler sets this if it needs `has_left`. Detecting a disconnect costs an extra socket read, so it is off by default.
     pub is_watched: AtomicBool,
     /// The client has closed its side of the connection.
     pub has_left: AtomicBool,

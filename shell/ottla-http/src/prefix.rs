@@ -10,7 +10,7 @@ use crate::base_url::PrefixedPath;
 use crate::route::HttpRoute;
 use crate::{answer, sites};
 
-/// Most segments of a prefix that the answer to an unknown path suggests.
+/// The maximum number of segments in a path prefix that the response to an unknown path suggests.
 const GUESSED_SEGMENTS_MAX: usize = 4;
 
 /// The configured prefixes. Each begins with a slash and has no trailing slash.
@@ -64,7 +64,8 @@ impl PathPrefixes {
     }
 }
 
-/// The beginning of an unknown path that looks like a proxy's prefix: a route follows it, or a browser asks for it alone.
+/// Guesses the prefix of a reverse proxy from an unknown path. It is the beginning of the path if the rest matches a route, or the
+/// whole path if a browser asks for it with a trailing slash.
 pub(crate) fn guess<'a>(routes: &[HttpRoute], head: &'a Parts) -> Option<&'a str> {
     let path = head.uri.path().trim_end_matches('/');
     if begins_as_route(routes, path) {

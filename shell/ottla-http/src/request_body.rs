@@ -20,7 +20,7 @@ use crate::work::{self, SHORT_BYTES_MAX};
 
 /// Largest body, also after gzip is undone. A small memory budget lowers it.
 const BODY_BYTES_MAX: usize = 32 << 20;
-/// A body is accounted for this many times, because it is in memory as text, as parsed values and as records.
+/// A body's size is multiplied by this in the memory accounting, because it is in memory as text, as parsed values and as records.
 pub const BODY_COPIES: usize = 3;
 /// The highest possible compression ratio of gzip.
 const GZIP_RATIO_MAX: usize = 1032;

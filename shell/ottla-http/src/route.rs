@@ -48,7 +48,8 @@ type ResponseFuture = Pin<Box<dyn Future<Output = HttpResult<HttpResponse>> + Se
 pub enum RouteRight {
     /// No permission is needed, because the response reveals nothing about the cluster.
     Open,
-    /// No permission is needed. With `ottla.http.metrics.login.enable`, a user who may describe the cluster is.
+    /// No permission is needed, unless `ottla.http.metrics.login.enable` is set. Then the user must be allowed to describe the
+    /// cluster.
     Metrics,
     /// The resources are not in the path, so the brokers or the handler check them. The text names the rights.
     Each(&'static str),

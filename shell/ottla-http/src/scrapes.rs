@@ -10,9 +10,10 @@ use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use tokio::sync::mpsc;
 
-/// The most scrapes queued for each of the two threads. A scrape whose client has disconnected counts until it is dequeued.
+/// The maximum number of scrapes queued for each of the two threads. A scrape whose client has disconnected counts until it is
+/// dequeued.
 pub(crate) const WAITING_MAX: usize = 8;
-/// Most pieces that wait for a client.
+/// The maximum number of chunks of a metrics page that wait for the client to read them.
 const PIECES_MAX: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

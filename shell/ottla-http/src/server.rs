@@ -41,8 +41,8 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// Until [`HttpServer::attach`], only the routes that need no right work. `None` if HTTP is turned off, or if no address
-    /// is configured and the default is taken.
+    /// Starts the HTTP server. Until [`HttpServer::attach`] is called, it serves only the routes that need no permission. Returns
+    /// `None` if HTTP is turned off, or if no address is configured and the default one is in use.
     ///
     /// # Errors
     /// The reason why a configured address cannot be used.

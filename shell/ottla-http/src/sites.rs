@@ -39,7 +39,7 @@ pub(crate) struct SiteRules {
 /// The route that a request is for.
 #[derive(Clone, Copy)]
 pub(crate) struct SiteTarget {
-    /// A click on a link of any site may lead there.
+    /// Whether a link on another site may open this route in the browser.
     pub(crate) may_navigate: bool,
     pub(crate) is_console: bool,
 }
@@ -86,7 +86,7 @@ impl SiteRules {
         HttpError::new(code, text)
     }
 
-    /// Returns the headers that let a page of an allowed other site read the answer.
+    /// Checks the request's origin. Returns the CORS headers that let a page of an allowed other site read the response.
     pub(crate) fn check_origin(
         &self,
         head: &Parts,
@@ -127,11 +127,12 @@ impl SiteRules {
         Ok(granted)
     }
 
-    /// For callers without a login. A browser sends a login only to the host that it belongs to.
+    /// Rejects a request whose host name is not one of this node's (DNS rebinding). Only callers without a login need this check,
+    /// because a browser sends a login only to the host that it belongs to.
     pub(crate) fn check_host(&self, headers: &HeaderMap) -> HttpResult<()> {
         let text = |name: &str| Some(String::from_utf8_lossy(headers.get(name)?.as_bytes()));
-        // Behind a proxy only the origin may have the name that the browser has used. A browser that sends
-        // `Sec-Fetch-Site` has checked that name's certificate, or is on this machine.
+        // Check `Origin` too, because a proxy may have replaced `Host`. That is not needed if the browser sends `Sec-Fetch-Site`,
+        // which it does only for a host whose certificate it has checked, or for its own machine.
         let origin = text("origin").filter(|origin| {
             let is_allowed =
                 |allowed: &String| allowed == "*" || allowed.eq_ignore_ascii_case(origin);

@@ -17,7 +17,7 @@ use crate::started::StartedNode;
 /// This many pending connections are allowed without a slot. It is more than the number of scrapes that can be queued.
 const SPARE: usize = 24;
 const _: () = assert!(SPARE > 2 * (crate::scrapes::WAITING_MAX + 1));
-/// The most pending connections beyond those. They get at most half of the slots and an eighth of the memory.
+/// The maximum number of pending connections beyond `SPARE`. They get at most half of the slots and an eighth of the memory.
 const PENDING_MAX: usize = 2048;
 /// Memory of a connection's buffers, with TLS.
 const CONNECTION_BYTES: usize = 24 << 10;
@@ -90,8 +90,8 @@ impl ConnectionSlot {
         Ok(())
     }
 
-    /// The same in a process without a broker, where all open files are for HTTP. If no memory is left, the connection stays
-    /// pending.
+    /// Like `promote`, for a process without a broker, where all open files are for HTTP. If no memory is left, the connection
+    /// stays pending.
     pub(crate) fn promote_standalone(&self, memory: &Arc<HttpMemory>) {
         if let Ok(memory) = memory.hold(CONNECTION_BYTES) {
             *self.own.lock() = Some((None, memory));

@@ -16,9 +16,9 @@ use crate::memory::HttpMemory;
 use crate::scrapes::{MirrorPage, Scrapes};
 use crate::work::HttpWorkers;
 
-/// Most callers whose connections to the brokers stay open between their requests.
+/// The maximum number of callers whose connections to the brokers stay open between their requests.
 const CLIENTS_MAX: usize = 256;
-/// Least time between two lines in the log about warnings for callers.
+/// The minimum time between two log lines about warnings that were sent to callers.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 pub struct StartedNode {

@@ -16,16 +16,16 @@ use crate::started::StartedNode;
 pub struct RouteTable {
     /// A request is served by the first route that matches it.
     pub routes: Vec<HttpRoute>,
-    /// Each runs once, when the node has started and before a route gets it.
+    /// The startup hooks. Each runs once, when the node has started and before any route can use the node.
     pub starts: Vec<fn(&mut StartedNode)>,
-    /// Each runs every few seconds, and drops the idle state of callers.
+    /// The cleanup hooks. Each runs every few seconds, and drops the idle state of callers.
     pub sweeps: Vec<Box<dyn Fn(MonoTime) + Send + Sync>>,
     pub pages: Option<BrowserPages>,
-    /// A sentence about the routes that this program was built without. The answer to an unknown path has it.
+    /// A sentence about the routes that this program was built without. It is added to the response to an unknown path.
     pub left_out: Option<String>,
 }
 
-/// The routes below one path that people open in a browser. No other site may read their answers.
+/// The routes below one path that people open in a browser. No other site may read their responses.
 pub struct BrowserPages {
     /// With a slash at its beginning, and none at its end.
     pub path: &'static str,

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// One pass over so many bytes takes less than a millisecond, and may run on a network thread.
+/// One pass over this many bytes takes less than a millisecond, so it may run on a network thread.
 pub const SHORT_BYTES_MAX: usize = 256 << 10;
 /// The memory that a worker slot may use to convert one key or value. A larger conversion must also acquire a memory permit
 /// (`room`).

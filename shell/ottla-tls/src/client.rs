@@ -13,7 +13,7 @@ use crate::policy::TlsPolicy;
 use crate::settings::TlsSettings;
 use crate::trust::ServerVerifier;
 
-/// Bytes of one read from the socket. rustls alone reads 4 KiB at a time.
+/// The buffer size for one read from the socket. Without this buffer, rustls would read only 4 KiB at a time.
 const READ_BYTES: usize = 64 << 10;
 const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 

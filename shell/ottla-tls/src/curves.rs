@@ -21,7 +21,8 @@ type SignatureCheck = &'static dyn SignatureVerificationAlgorithm;
 
 /// The signature algorithms of ring, followed by those that this module adds.
 pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
-    /// In TLS 1.3 a scheme means its first algorithm. In TLS 1.2 it names only the digest.
+    /// The algorithms for each signature scheme. TLS 1.3 uses only the first algorithm of a scheme. In TLS 1.2 a scheme names only
+    /// the digest, so several curves can fit it.
     static SCHEMES: LazyLock<Vec<(SignatureScheme, Vec<SignatureCheck>)>> = LazyLock::new(|| {
         let own = of_ring().mapping.iter().map(|(scheme, checks)| (*scheme, checks.to_vec()));
         let mut schemes: Vec<_> = own.chain([(P521_SCHEME, Vec::new())]).collect();
@@ -105,7 +106,7 @@ impl NamedCurve {
 
 const P521_SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 
-/// A curve, and the scheme that has the digest.
+/// An ECDSA verification algorithm: a curve, and the signature scheme that names its digest.
 #[derive(Debug)]
 struct EcdsaCheck(NamedCurve, SignatureScheme);
 

@@ -13,7 +13,7 @@ pub(crate) const FIELD_0: u8 = 0xa0;
 pub(crate) struct DerValue<'a> {
     pub(crate) tag: u8,
     pub(crate) content: &'a [u8],
-    /// With tag and length.
+    /// The whole encoded value, including its tag and length.
     pub(crate) whole: &'a [u8],
 }
 

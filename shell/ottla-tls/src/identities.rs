@@ -12,7 +12,8 @@ use rustls::sign::CertifiedKey;
 use crate::name;
 use crate::trust::{self, HandshakeRole};
 
-/// At least one key, each with its chain. Certificates from a CA come first, and among equals those that last longest.
+/// The private keys of a keystore, each with its certificate chain. There is at least one. Those with a certificate from a CA come
+/// first, and among equals those that expire last.
 #[derive(Debug)]
 pub(crate) struct OwnIdentities(Vec<Arc<CertifiedKey>>);
 
@@ -35,7 +36,7 @@ impl OwnIdentities {
             .filter(|key| !self.0.iter().any(|other| other.cert[1..].contains(&key.cert[0])))
     }
 
-    /// The key that fits best. `is_wanted` tells whether the peer has asked for it.
+    /// Chooses the key that fits a handshake best. `is_wanted` tells whether a key matches what the peer has asked for.
     pub(crate) fn choose(
         &self,
         role: HandshakeRole,

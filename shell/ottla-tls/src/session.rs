@@ -5,14 +5,15 @@ use std::io::{self, BufRead as _, ErrorKind, IoSlice, Write};
 
 use rustls::ServerConnection;
 
-/// Most bytes that one call encrypts or decrypts. A client that does not read holds this much memory.
+/// The maximum number of bytes that one call encrypts or decrypts. A client that does not read holds this much memory.
 const STEP_BYTES: usize = 128 << 10;
 /// The offset at which the scratch buffer is used for sending. rustls copies plain text to five bytes after the start of a page. On
 /// AMD processors, such a copy is several times slower if its source begins at the start of a page.
 const SKEW_BYTES: usize = 2 << 10;
 
 thread_local! {
-    /// Bytes on their way into rustls. Shared, so that an idle connection has no such buffer.
+    /// The scratch buffer for bytes on their way into rustls. All connections of a thread share it, so that an idle connection
+    /// needs no such buffer.
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; SKEW_BYTES + STEP_BYTES]);
 }
 
@@ -24,7 +25,7 @@ pub struct TlsSession {
 }
 
 impl TlsSession {
-    /// Most bytes of an incomplete record that a session has taken from its socket (RFC 5246, section 6.2.3).
+    /// The maximum size of an incomplete TLS record that a session may have read from its socket (RFC 5246, section 6.2.3).
     pub const PARTIAL_RECORD_BYTES_MAX: usize = 5 + (16 << 10) + 2048;
 
     pub(crate) fn new(mut connection: ServerConnection) -> TlsSession {
@@ -52,7 +53,7 @@ impl TlsSession {
             return Ok(self.deliver(room, &mut take));
         }
         SCRATCH.with_borrow_mut(|scratch| {
-            // With at most `room` new bytes, less than one record is left over. rustls has space for that.
+            // Read at most `room` bytes. Then less than one TLS record remains undelivered, and rustls can buffer that much.
             let length = read(&mut scratch[..room.min(STEP_BYTES)])?;
             let (mut rest, mut taken) = (&scratch[..length], 0);
             while !rest.is_empty() && self.connection.read_tls(&mut rest)? > 0 {
@@ -76,7 +77,8 @@ impl TlsSession {
         self.flush(socket)
     }
 
-    /// Like [`TlsSession::send`], for `length` bytes that are not in memory. `fill` reads the first of them.
+    /// Like [`TlsSession::send`], for `length` bytes that are not in memory yet. `fill` must fill its buffer with the first of
+    /// those bytes.
     ///
     /// # Errors
     /// Those of `fill` and `socket`.

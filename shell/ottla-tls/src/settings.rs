@@ -21,7 +21,7 @@ pub struct TlsSettings {
 
 #[derive(Clone, PartialEq, Eq)]
 struct StoreBytes {
-    /// The key and the file, for errors.
+    /// The name of the setting and of the file, for error messages.
     origin: String,
     bytes: Vec<u8>,
 }
@@ -135,7 +135,7 @@ impl TlsSettings {
     }
 }
 
-/// The keystore in a folder, as Kubernetes mounts a Secret of the type `kubernetes.io/tls`.
+/// Reads `tls.key` and `tls.crt` from a directory, which is how Kubernetes mounts a Secret of the type `kubernetes.io/tls`.
 fn key_and_chain(folder: &str, file: ReadStore<'_>) -> Option<Vec<u8>> {
     let [key, chain] = ["tls.key", "tls.crt"].map(|name| file(&Path::new(folder).join(name)).ok());
     Some([key?, chain?].join(&b'\n'))
@@ -162,7 +162,7 @@ const KEYS: [&str; 18] = [
     "ssl.truststore.type",
 ];
 
-/// The CAs of Debian, Red Hat, SUSE and Alpine.
+/// The paths of the system's CA bundle on Debian, Red Hat, SUSE and Alpine.
 pub const SYSTEM_ROOTS: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",

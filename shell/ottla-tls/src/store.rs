@@ -89,7 +89,8 @@ impl CertificateStore {
             let (last, der) = rest.remove(at);
             chain.push(der.clone());
             rest.retain(|(_, other)| *other != der);
-            // Another key of the store may have the same subject, and a CA may have the name of a certificate that it issues.
+            // A certificate whose subject equals its issuer normally ends the chain, because another key of the store may have the
+            // same subject. The exception is a leaf that has the same name as the CA that issued it.
             let is_root = last.subject().as_raw() == last.issuer().as_raw();
             let has_issued = |one: &X509Certificate<'_>| {
                 one.subject().as_raw() == last.issuer().as_raw()

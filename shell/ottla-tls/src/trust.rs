@@ -23,9 +23,9 @@ pub(crate) use verifiers::{ClientVerifier, ServerVerifier};
 /// The content of a truststore.
 #[derive(Debug, Default)]
 pub(crate) struct TrustedCertificates {
-    /// A peer that shows one of these needs no issuer.
+    /// All certificates of the truststore. A peer that presents one of these is trusted without an issuer.
     pinned: Vec<CertificateDer<'static>>,
-    /// Those that may also issue certificates.
+    /// The certificates of the truststore that may also issue other certificates.
     authorities: Vec<TrustAnchor<'static>>,
     subjects: Vec<DistinguishedName>,
 }
@@ -42,7 +42,7 @@ impl TrustedCertificates {
         let mut trusted = TrustedCertificates::default();
         for der in certificates {
             let Ok(parsed) = name::parse(&der) else { continue };
-            // Versions before 3 cannot say whether they belong to a CA.
+            // Certificates before X.509 version 3 cannot say whether they belong to a CA, so they count as CAs.
             if parsed.version() != X509Version::V3
                 || parsed.is_ca() && may_sign_certificates(&parsed)
             {
@@ -55,7 +55,8 @@ impl TrustedCertificates {
         (!trusted.pinned.is_empty()).then_some(trusted)
     }
 
-    /// Checks everything but the host name. `names_host` tells whether the caller will look for a DNS name in it.
+    /// Checks a peer's certificate, except for the host name. `names_host` tells whether the caller will match a DNS name against
+    /// the certificate.
     pub(crate) fn check(
         &self,
         own: &CertificateDer<'_>,
@@ -142,7 +143,8 @@ fn leaf_copy<'a>(own: &'a CertificateDer<'_>) -> Result<LeafCopy<'a>, Error> {
     LeafCopy::new(own, true).ok_or(CertificateError::BadEncoding.into())
 }
 
-/// The variant decides the alert that the peer gets, and our advice.
+/// Converts an error of webpki to one of rustls. The chosen variant decides which TLS alert the peer gets, and which advice the
+/// operator sees.
 fn fault(error: webpki::Error) -> Error {
     use webpki::Error as Found;
     Error::InvalidCertificate(match error {

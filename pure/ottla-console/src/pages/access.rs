@@ -19,7 +19,7 @@ pub struct AclsPage {
     pub may_change: bool,
 }
 
-/// With the words of `ottla acl`, in lower case.
+/// One ACL as a table row. Its values are spelled as in `ottla acl`, in lower case.
 #[derive(Serialize)]
 pub struct AclLine {
     pub principal: DisplayName,
@@ -57,7 +57,7 @@ pub struct QuotasPage {
 
 #[derive(Serialize)]
 pub struct QuotaLine {
-    /// `user ann with each client id`
+    /// Says to whom the quota applies, for example `user ann with each client id`.
     pub holder: String,
     pub key: String,
     pub limit: f64,
@@ -82,7 +82,7 @@ pub struct RightsPage {
 #[derive(Serialize)]
 pub struct RightsAnswer {
     pub is_allowed: bool,
-    /// `ann may read the topic orders`
+    /// The result of the permission check as a sentence, for example `ann may read the topic orders`.
     pub sentence: String,
     pub reason: &'static str,
     pub rules: Vec<AclLine>,

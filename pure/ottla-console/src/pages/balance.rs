@@ -29,14 +29,15 @@ pub struct BalanceMoveLine {
     pub is_under_way: bool,
     pub from: Vec<i32>,
     pub to: Vec<i32>,
-    /// Each as `BROKER:PATH`.
+    /// The log directories, each written as `BROKER:PATH`.
     pub directories: Vec<String>,
     pub bytes: DisplayBytes,
     pub reason: String,
 }
 
 impl BalanceMoveLine {
-    /// The brokers of `to`, each with the tone of its badge.
+    /// Returns the target brokers of the move, each with the CSS class of its badge. Brokers that get a new replica are
+    /// highlighted.
     fn targets(&self) -> Vec<(i32, &'static str)> {
         self.to.iter().map(|id| (*id, if self.from.contains(id) { "" } else { "info" })).collect()
     }

@@ -41,12 +41,12 @@ pub struct ClusterNodeLine {
     pub id: i32,
     pub address: Option<String>,
     pub rack: Option<String>,
-    /// With the commit; `None` if the node does not say.
+    /// The node's version and commit. `None` if the node does not report them.
     pub version: Option<String>,
     pub is_broker: bool,
     pub is_voter: bool,
     pub is_quorum_leader: bool,
-    /// As in `ottla cluster status`.
+    /// The node's state, in the words of `ottla cluster status`.
     pub state: &'static str,
     pub leaders: DisplayCount,
     pub replicas: DisplayCount,

@@ -1,4 +1,7 @@
 //! Producers, topics and groups as one graph. The templates draw it: three lists, and curves between them.
+//!
+//! A "link" is the traffic between one producer or group and one topic. A "box" is a node of the drawn graph, and a "curve" is an
+//! edge between two boxes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +14,7 @@ use crate::name::DisplayName;
 use crate::shown::{DisplayByteRate, DisplayCount, DisplayDuration, DisplayRate};
 use crate::table::TablePage;
 
-/// Most boxes in a column.
+/// The maximum number of boxes in one column of the graph.
 const BOXES_MAX: usize = 16;
 /// Pixels from one box to the next, as in `sections.css`.
 const PITCH: usize = 64;
@@ -42,12 +45,12 @@ pub struct FlowLink {
     pub is_falling_behind: bool,
 }
 
-/// The busiest topics with their busiest neighbours.
+/// The graph that the page draws: the busiest topics, with their busiest producers and groups.
 #[derive(Debug, Default)]
 pub struct FlowGraph {
-    /// Producers, topics and groups.
+    /// The three columns of boxes: producers, topics and groups.
     columns: [FlowColumn; 3],
-    /// To the topics, and from them.
+    /// The curves from the producers to the topics, and the curves from the topics to the groups.
     curves: [Vec<FlowCurve>; 2],
     height: usize,
 }
@@ -177,7 +180,7 @@ fn boxes<'a, K: Ord>(
     places.into_values().map(summed).collect()
 }
 
-/// Adds the lags of all links, and the rates of those that count.
+/// Combines links into one. It adds up the lags of all links, but the rates only of those for which `counts` returns true.
 fn sum<'a>(
     links: impl Iterator<Item = &'a FlowLink> + Clone,
     counts: fn(&FlowLink) -> bool,

@@ -25,7 +25,7 @@ pub struct GroupsPage {
 pub struct GroupTotals {
     pub groups: usize,
     pub with_members: usize,
-    /// Their lag grows, or they commit nothing although they have members.
+    /// The number of groups whose lag grows, or that commit nothing although they have members.
     pub falling_behind: usize,
     pub lag: DisplayCount,
     pub worst_lag_ms: DisplayDuration,
@@ -34,11 +34,11 @@ pub struct GroupTotals {
 #[derive(Default, Serialize)]
 pub struct GroupLine {
     pub group: DisplayName,
-    /// classic, consumer, share or streams.
+    /// The type of the group: classic, consumer, share or streams.
     pub kind: String,
     pub state: String,
     pub members: usize,
-    /// The first few.
+    /// The names of the group's first few topics. `more_topics` counts the others.
     pub topics: Vec<String>,
     pub more_topics: usize,
     pub read_rate: DisplayRate,
@@ -57,10 +57,10 @@ pub struct GroupPage {
     pub coordinator: i32,
     pub assignor: DisplayName,
     pub gaps: Vec<String>,
-    /// Only for a share group.
+    /// The counts of records by their state. Only a share group has them.
     pub queue: Option<ShareGroupTotals>,
     pub by_topic: Vec<GroupTopicLine>,
-    /// The first few hundred.
+    /// The members of the group, limited to the first few hundred.
     pub member_list: Vec<MemberLine>,
     /// The last rebalances and refused joins, the newest first.
     pub events: Vec<GroupEventLine>,
@@ -130,7 +130,7 @@ pub struct GroupPartitionLine {
 #[derive(Template)]
 #[template(path = "parts/reset.html")]
 pub struct ResetPreview {
-    /// The first few hundred.
+    /// The offset changes of the reset, limited to the first few hundred partitions.
     pub moves: Vec<ResetLine>,
     pub partitions: usize,
     pub replayed: i64,

@@ -24,7 +24,7 @@ pub struct OverviewPage {
     pub bytes: DisplayBytes,
     pub busiest: Vec<BusyTopic>,
     pub slowest: Vec<SlowGroup>,
-    /// The address for clients, while the cluster has no records of users.
+    /// Tells a new user how to connect a client. It is set only while the cluster has no records that users have written.
     pub first_steps: Option<FirstSteps>,
 }
 
@@ -33,7 +33,7 @@ pub struct HealthVerdict {
     /// `good`, `warn` or `bad`.
     pub level: &'static str,
     pub sentence: String,
-    /// The problems after the worst one.
+    /// The other problems, apart from the worst one.
     pub further: Vec<String>,
 }
 

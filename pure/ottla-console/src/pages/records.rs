@@ -43,15 +43,16 @@ pub struct TopicKeysPage {
     pub notice: String,
 }
 
-/// A position has an offset for each partition: `0:12,1:7`.
+/// The positions from which the page's script continues a list of records. A position has an offset for each partition, and is
+/// written as `0:12,1:7`.
 #[derive(Serialize)]
 pub struct ListPositions {
     /// The position after the last record of the list.
     pub next: String,
-    /// The ends of the partitions, if the list begins with the newest record.
+    /// The end offsets of the partitions. They are set only if the list begins with the newest record.
     pub ends: Option<String>,
     pub has_more: bool,
-    /// The records that the list lacks for a full page.
+    /// The number of further records that would fill the page.
     pub missing: usize,
 }
 
@@ -74,20 +75,20 @@ pub struct RecordLine {
     /// The chosen columns by their names, in place of the value. A cell is `None` if the record lacks the field.
     pub fields: Vec<(String, Option<DisplayPayload>)>,
     pub headers: usize,
-    /// The header in which a search has a hit.
+    /// The record header in which the search text was found.
     pub found_header: Option<DisplayPayload>,
 }
 
-/// The first records of a file that is not sent yet.
+/// The preview of an uploaded file: its first records, before any of them is sent.
 #[derive(Template, Default)]
 #[template(path = "parts/load_preview.html")]
 pub struct LoadPreview {
-    /// Keys and values.
+    /// The key and the value of each of the first records.
     pub first: Vec<(DisplayPayload, DisplayPayload)>,
     pub count: usize,
-    /// The lines of the plan for the file.
+    /// Lines that tell the user how the file's columns will be read.
     pub plan: Vec<String>,
-    /// Sentences about what the reader has guessed.
+    /// Sentences that tell the user what was guessed while the file was read.
     pub notes: Vec<String>,
 }
 
@@ -96,7 +97,7 @@ pub struct LoadPreview {
 #[serde(rename_all = "lowercase")]
 pub enum TransactionMark {
     Aborted,
-    /// Its transaction or an earlier one of the partition is open, so the leader does not tell the outcome.
+    /// The record's transaction, or an earlier one in the partition, is still open, so the leader does not report the outcome yet.
     Pending,
 }
 
@@ -153,7 +154,7 @@ impl TopicRecordsPage {
         )
     }
 
-    /// The choices under "Options" that differ from their defaults.
+    /// Counts the choices under "Options" that differ from their defaults.
     fn options_count(&self) -> usize {
         let names = ["in", "regex", "key", "value", "uncommitted"];
         names.into_iter().filter(|name| !self.asked(name).is_empty()).count()
@@ -173,14 +174,14 @@ pub struct RecordPage {
     pub key: DisplayPayload,
     pub value: DisplayPayload,
     pub headers: Vec<(DisplayPayload, DisplayPayload)>,
-    /// The headers beyond those that are shown.
+    /// The number of headers that the page does not show.
     pub further_headers: usize,
     /// The fields of the form that sends this record again. `None` if it is too large, or the user may not send.
     #[serde(skip)]
     pub resend: Option<Vec<(&'static str, String)>>,
     #[serde(skip)]
     pub may_download: bool,
-    /// The names of the views of key and value.
+    /// The display formats that the user has chosen for the key and for the value, such as `text` or `hex`.
     #[serde(skip)]
     pub views: [String; 2],
 }
@@ -199,7 +200,8 @@ impl RecordPage {
         [("Key", "key", &self.key), ("Value", "value", &self.value)]
     }
 
-    /// Label and link of each view of a part, with whether it is the current one.
+    /// Returns the display formats (auto, text and hex) for the key or the value. Each has its label, its link, and a flag that
+    /// says whether it is the current one.
     fn views_of(&self, part: &str) -> [(&'static str, String, bool); 3] {
         let at = usize::from(part == "value");
         [("Auto", ""), ("Text", "text"), ("Hex", "hex")].map(|(label, name)| {

@@ -33,13 +33,13 @@ pub struct SubjectLine {
 pub struct SchemaPage {
     #[serde(flatten)]
     pub line: SubjectLine,
-    /// Its topic, if that exists.
+    /// The topic that the subject belongs to, if that topic exists.
     pub topic: Option<String>,
     /// Number and id of each version, the newest first.
     pub version_ids: Vec<(i32, i32)>,
     pub version: i32,
     pub text: String,
-    /// The name, the subject and the version of each.
+    /// The schemas that this one references, each with its import name, its subject and its version.
     pub references: Vec<(DisplayName, DisplayName, i32)>,
     pub comparison: Option<VersionComparison>,
     /// The text of the latest version, which prefills the form for a new version.
@@ -55,7 +55,7 @@ pub struct SchemaPage {
     pub may_delete: bool,
 }
 
-/// The shown version against another.
+/// A comparison of the shown schema version with another version of the subject.
 #[derive(Serialize)]
 pub struct VersionComparison {
     pub with: i32,

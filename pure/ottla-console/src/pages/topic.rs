@@ -1,4 +1,4 @@
-//! One topic: the head that its tabs share, and the tabs for partitions, settings and groups.
+//! The pages of one topic: the heading that all its tabs share, and the tabs for partitions, settings and groups.
 
 use askama::Template;
 use serde::Serialize;
@@ -83,7 +83,7 @@ pub struct PartitionLine {
 #[template(path = "topic_settings.html")]
 pub struct TopicSettingsPage {
     pub topic: TopicHead,
-    /// The changed ones come first. `None` if the user may not read them.
+    /// The topic's settings, with the changed ones first. `None` if the user may not read them.
     pub table: Option<Vec<SettingLine>>,
     #[serde(skip)]
     pub may_alter: bool,
@@ -106,7 +106,7 @@ impl SettingLine {
         self.source == "topic"
     }
 
-    /// The value with a unit, if that says more.
+    /// Returns a time or a size with a readable unit, if that is clearer than the plain number.
     fn meaning(&self) -> Option<String> {
         let (is_time, is_size) = (self.name.ends_with(".ms"), self.name.ends_with(".bytes"));
         match self.value.parse::<i64>().ok().filter(|_| is_time || is_size)? {

@@ -12,7 +12,7 @@ use crate::table::TablePage;
 #[template(path = "topics.html")]
 pub struct TopicsPage {
     pub table: TablePage<TopicLine>,
-    /// `12 topics with 40 partitions`
+    /// A summary such as `12 topics with 40 partitions`.
     #[serde(skip)]
     pub summary: String,
     #[serde(skip)]
@@ -26,7 +26,7 @@ pub struct TopicLine {
     pub name: String,
     pub partitions: DisplayCount,
     pub replicas: usize,
-    /// The offsets between start and end. Compaction and transactions leave fewer records than that.
+    /// The end offsets minus the start offsets. With compaction or transactions, the topic has fewer records than that.
     pub records: DisplayCount,
     /// The size of one replica.
     pub bytes: DisplayBytes,
@@ -46,7 +46,7 @@ pub struct TopicLine {
 pub struct TopicBadges {
     pub is_internal: bool,
     pub is_compacted: bool,
-    /// Numbers of partitions.
+    /// The number of partitions that are offline. The next field counts those that are under-replicated.
     pub offline: usize,
     pub under_replicated: usize,
 }

@@ -1,4 +1,5 @@
-//! The waits of produce and fetch requests, each with its likely fix.
+//! The page that shows where produce and fetch requests spend their time. Each "wait" is one such place, and comes with its likely
+//! fix.
 
 use askama::Template;
 use serde::Serialize;
@@ -14,7 +15,7 @@ pub struct WaitsPage {
     pub seconds: f64,
     /// Sentences about brokers whose numbers are missing.
     pub gaps: Vec<String>,
-    /// Produce and fetch. Empty until there are two readings.
+    /// One panel for produce requests and one for fetch requests. It is empty until the brokers' counters have been read twice.
     pub panels: Vec<WaitPanel>,
 }
 
@@ -22,7 +23,7 @@ pub struct WaitsPage {
 pub struct WaitPanel {
     pub name: &'static str,
     pub requests: DisplayCount,
-    /// The longest comes first.
+    /// The places where the requests wait, with the longest wait first.
     pub waits: Vec<WaitLine>,
 }
 

@@ -5,7 +5,7 @@ use crate::cursor::PatternCursor as _;
 
 pub(super) enum EscapeMeaning {
     Character(char),
-    /// In a form that may also stand inside another class.
+    /// A character class, written so that it may also stand inside another class.
     Class(String),
 }
 

@@ -81,7 +81,8 @@ pub fn decompress(
     }
 }
 
-/// Decompresses batches that are read once. It keeps its memory for the next batch: new pages cost more than lz4 does.
+/// Decompresses batches that are read once. It keeps its buffer for the next batch, because getting new memory pages takes longer
+/// than lz4 decompression.
 #[derive(Default)]
 pub struct Unpacker {
     /// Reused for each batch. Only its first bytes belong to the last batch.
@@ -125,7 +126,7 @@ impl Unpacker {
     }
 }
 
-/// The bytes of `buffer` up to `end`. It grows if it is shorter.
+/// Returns the first `end` bytes of `buffer`, and first extends the buffer if it is shorter.
 fn up_to(buffer: &mut Vec<u8>, end: usize) -> &mut [u8] {
     if buffer.len() < end {
         buffer.resize(end, 0);

@@ -12,8 +12,8 @@ use crate::records::header::{
 };
 use crate::records::varint::VarintReader;
 
-/// The batch with only the records in `wanted`, whose ranges are in order. `None` if the batch is compressed, has
-/// markers, or is damaged: a new checksum must not hide that.
+/// Returns a copy of the batch with only the offsets in `wanted`, whose ranges must be sorted. `None` if the batch is compressed or
+/// a control batch, or if it is damaged, because a new checksum would hide the damage.
 pub fn excerpt(header: &BatchHeader, batch: &[u8], wanted: &[Range<i64>]) -> Option<Bytes> {
     if header.compression() != Ok(Compression::None) || header.is_control() {
         return None;

@@ -9,7 +9,7 @@ use crate::records::header::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::records::varint::VarintReader;
 use crate::str::Str;
 
-/// Fewest bytes that a record header takes.
+/// The minimum number of bytes that a record header takes.
 const HEADER_LEAST: usize = 2;
 
 /// A record whose key, value and headers are slices of its batch.

@@ -10,7 +10,7 @@ use crate::records::header::BatchHeader;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SkimmedRecords {
-    /// From the least timestamp to the largest.
+    /// The range from the smallest to the largest timestamp of the records.
     pub timestamps: RangeInclusive<i64>,
     /// Every record has a key.
     pub has_keys: bool,

@@ -89,7 +89,7 @@ fn a_string_that_grows_too_long_is_refused() {
     }
 }
 
-/// Goal: a long error message is shortened, so that the answer can be sent and the connection stays open.
+/// Goal: a long error message is shortened, so that the response can be sent and the connection stays open.
 #[test]
 fn a_long_error_message_is_shortened() {
     let received = |text: String| {

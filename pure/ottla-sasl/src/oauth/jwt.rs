@@ -17,7 +17,7 @@ const NO_JWT: LoginRefusal = Token("is not a JSON web token");
 /// A token that nobody has checked yet.
 pub struct WebToken<'a> {
     header: Value,
-    /// Header and claims as they were sent.
+    /// The encoded header and claims exactly as they were sent. The signature covers this text.
     signed: &'a str,
     claims: &'a str,
     signature: Vec<u8>,
@@ -28,7 +28,7 @@ pub struct WebToken<'a> {
 pub struct ClaimRules {
     /// `None` accepts every issuer.
     pub issuer: Option<String>,
-    /// A token must name one of them. An empty list accepts every audience.
+    /// The accepted audiences, of which a token must name at least one. An empty list accepts every audience.
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub user_claim: String,
@@ -75,7 +75,7 @@ impl<'a> WebToken<'a> {
         rules.check(&claims, now_ms)
     }
 
-    /// Whether newer keys of the issuer might accept a signature that these refuse.
+    /// Whether none of `keys` verifies the token's signature, so that reloading the issuer's keys might help.
     pub fn needs_other_key(&self, keys: &IssuerKeys) -> bool {
         !self.signature.is_empty() && self.check_signature(keys).is_err()
     }

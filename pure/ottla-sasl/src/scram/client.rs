@@ -6,9 +6,10 @@ use super::mechanism::ScramMechanism;
 use super::{decode64, encode64, value_of};
 use crate::LoginRefusal;
 
-/// A client refuses to compute more than this for a server.
+/// The maximum number of iterations that a client computes. It rejects a server that asks for more.
 const ITERATIONS_MAX: u32 = 1_000_000;
-/// A server that asks for fewer may be an attacker who wants a password that is easy to guess.
+/// The minimum number of iterations. A server that asks for fewer may be an attacker who wants to make the password easier to
+/// guess.
 const ITERATIONS_MIN: u32 = 4096;
 
 /// A client that has sent its first message.

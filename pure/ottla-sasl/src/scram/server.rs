@@ -6,9 +6,9 @@ use super::mechanism::ScramMechanism;
 use super::{ScramKeys, decode64, encode64, value_of};
 use crate::LoginRefusal;
 
-/// Longest name of a user.
+/// The maximum length of a user name, in bytes.
 const USER_MAX: usize = 1024;
-/// Longest message. The server holds copies of its parts until the login ends.
+/// The maximum length of a message, in bytes. The server keeps copies of a message's parts until the login ends.
 const MESSAGE_MAX: usize = 8 << 10;
 
 /// The client's first message.
@@ -23,7 +23,7 @@ pub struct ClientFirst {
     bare: String,
 }
 
-/// The server's first message, and what is needed to check the answer.
+/// The server's first message, and the state that is needed to check the client's reply.
 #[derive(Debug)]
 pub struct Challenge {
     mechanism: ScramMechanism,

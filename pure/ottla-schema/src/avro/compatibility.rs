@@ -36,9 +36,11 @@ impl AvroSchema {
 struct AvroResolution<'a> {
     reader: &'a AvroSchema,
     writer: &'a AvroSchema,
-    /// Verdicts on pairs of named types. A pair counts as readable while it is being compared, which ends recursion.
+    /// The results so far for pairs of a reader's and a writer's named type. A pair counts as readable while it is being compared,
+    /// so that the comparison of recursive types ends.
     known: BTreeMap<(usize, usize), bool>,
-    /// The readable pairs of `known` in order. When a pair fails, the later ones may have relied on it.
+    /// The pairs that `known` counts as readable, in the order in which they were added. When a pair turns out unreadable, the
+    /// later ones are forgotten, because their results may have relied on it.
     assumed: Vec<(usize, usize)>,
     path: Vec<&'a str>,
     found: Vec<Incompatibility>,

@@ -17,7 +17,7 @@ impl AvroSchema {
     pub(crate) fn encode(&self, style: JsonStyle, json: &str) -> Result<Vec<u8>, PayloadError> {
         let value = JsonText::parse(json)
             .map_err(|error| PayloadError::new(format_args!("this is not JSON: {error}")))?;
-        // A short text can call for every default of a large schema.
+        // The step limit also grows with the schema, because a short JSON text can need every default value of a large schema.
         let steps = payload_steps(json.len() + self.types.len()).min(MAX_CHECK_STEPS);
         let mut encoder =
             AvroEncoder { schema: self, style, in_default: false, out: Vec::new(), steps };
@@ -33,7 +33,8 @@ impl AvroSchema {
 struct AvroEncoder<'a> {
     schema: &'a AvroSchema,
     style: JsonStyle,
-    /// Defaults have a notation of their own: standard bytes, and unions without a label.
+    /// Whether a field's default value is being encoded. Defaults have their own notation: bytes are in Avro's standard form, and
+    /// union values have no branch label.
     in_default: bool,
     out: Vec<u8>,
     steps: usize,
@@ -170,8 +171,8 @@ impl AvroEncoder<'_> {
         Ok(())
     }
 
-    /// Picks a branch by its label, or else the first whose outline fits. It never tries a branch in depth: nested unions
-    /// would multiply the tries.
+    /// Chooses the union branch for a JSON value: the branch that its label names, or the first that fits the value's top level. It
+    /// never tries to encode a branch in full, because nested unions would multiply the attempts.
     fn branch<'j>(
         &mut self,
         branches: &[usize],
@@ -196,7 +197,7 @@ impl AvroEncoder<'_> {
         };
         let bare_first =
             self.in_default || self.style == JsonStyle::Plain && self.schema.is_optional(branches);
-        // The only branch besides null gives a more exact error than the union.
+        // If no branch fits an optional value, use its only non-null branch, because that gives a more exact error message.
         let only = || {
             types()
                 .position(|branch| !matches!(branch.shape, AvroShape::Null))

@@ -12,7 +12,8 @@ pub(super) struct AvroTime {
 }
 
 impl AvroTime {
-    /// The specification says to ignore a logical type on another type than its own.
+    /// Looks up a logical type by its name. `None` if it annotates the wrong Avro type, because the specification says to ignore it
+    /// then.
     pub(super) fn of(logical_type: &str, shape: &AvroShape) -> Option<Self> {
         let (name, unit) = logical_type.rsplit_once('-').unwrap_or((logical_type, ""));
         let unit_nanos = match unit {

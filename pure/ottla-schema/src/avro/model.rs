@@ -8,7 +8,7 @@ use crate::json_text::{JsonMembers, JsonText};
 pub(crate) struct AvroSchema {
     pub(super) types: Vec<AvroType>,
     pub(super) root: usize,
-    /// Types before this position come from references.
+    /// The index of the schema's first own type in the table. The types before it come from referenced schemas.
     pub(super) first_own: usize,
 }
 
@@ -22,7 +22,7 @@ pub(super) struct AvroType {
     pub(super) time: Option<AvroTime>,
 }
 
-/// Numbers are positions in the table of types.
+/// The kind of an Avro type, with its parts. The `usize` values are indexes into the schema's table of types.
 pub(super) enum AvroShape {
     Null,
     Boolean,
@@ -42,7 +42,7 @@ pub(super) enum AvroShape {
 
 pub(super) struct AvroName {
     pub(super) full: String,
-    /// Full names.
+    /// The aliases of the type, as full names.
     pub(super) aliases: Vec<String>,
     pub(super) doc: Option<String>,
 }
@@ -52,7 +52,7 @@ pub(super) struct AvroField {
     pub(super) of: usize,
     pub(super) doc: Option<String>,
     pub(super) default: Option<JsonText>,
-    /// None means ascending.
+    /// The field's sort order. `None` means ascending.
     pub(super) order: Option<String>,
     pub(super) aliases: Vec<String>,
     pub(super) properties: JsonMembers,
@@ -65,7 +65,7 @@ pub(super) struct DecimalDigits {
 }
 
 impl AvroSchema {
-    /// An estimate of the memory beyond that of the texts.
+    /// Estimates the memory of the parsed schema, without its texts.
     pub(crate) fn memory_bytes(&self) -> usize {
         let parts = self.types.iter().map(|one| match &one.shape {
             AvroShape::Record { fields, .. } => 2 + fields.len(),

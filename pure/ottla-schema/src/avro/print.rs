@@ -39,7 +39,8 @@ enum AvroForm {
 
 struct AvroPrinter<'a> {
     schema: &'a AvroSchema,
-    /// Types before this position appear by their name alone.
+    /// The index of the first type that is printed in full. The types before it come from references, and are printed only as
+    /// names.
     first_own: usize,
     form: AvroForm,
     defined: BTreeSet<usize>,

@@ -267,7 +267,8 @@ fn full_name(name: &str, namespace: &str) -> Result<String, SchemaError> {
     Ok(if namespace.is_empty() { simple.to_owned() } else { format!("{namespace}.{simple}") })
 }
 
-/// The size of a name for [`MAX_SPELLED_OUT_BYTES`]. A byte outside the specification's alphabet counts five times.
+/// The number of bytes that a name is charged against [`MAX_SPELLED_OUT_BYTES`]. Any byte other than a letter, a digit or an
+/// underscore counts as five.
 fn spelled_bytes(name: &str) -> usize {
     name.bytes().map(|byte| if byte.is_ascii_alphanumeric() || byte == b'_' { 1 } else { 5 }).sum()
 }
@@ -313,7 +314,8 @@ fn members_except(json: &JsonText, these: &[&str], those: &[&str]) -> JsonMember
         .collect()
 }
 
-/// Java's parser allows comments, so `.avsc` files have them. Blanks keep the line and column of an error right.
+/// Removes the comments that Java's parser allows in `.avsc` files. They are replaced by spaces, so that errors report the right
+/// line and column.
 fn without_comments(text: &str) -> String {
     let mut bytes = text.as_bytes().to_vec();
     let mut at = 0;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::model::{AvroSchema, AvroShape};
 use crate::error::SchemaError;
 
-/// Most levels of JSON in the printed text, because it must be read again. A type is printed at its first use, so that text
-/// can nest deeper than its source.
+/// The maximum nesting depth of the printed JSON text, which must be parsed again later. A type is printed at its first use, so
+/// that text can nest deeper than its source.
 const LEVELS_MAX: usize = 127;
 
 impl AvroSchema {

@@ -14,15 +14,16 @@ use crate::json_text::Quoted;
 pub(super) enum KeywordCheck {
     /// The value of `type`, and its names as bits.
     Types(Value, u8),
-    /// The fingerprints of the allowed values.
+    /// The `enum` keyword. It holds the canonical text (see `fingerprint`) of each allowed value.
     Among(BTreeSet<String>),
     /// A numeric limit, a test for the allowed results of comparing a number with it, and the words for a violation.
     Bound(Value, fn(Ordering) -> bool, &'static str),
     MultipleOf(Number),
-    /// The bit of the JSON type, the limit for its size, and the result of the comparison that is a violation.
+    /// A limit on a length or a count. It holds the bit of the JSON type that it applies to, the limit, and the result of comparing
+    /// a size with the limit that means a violation.
     Size(u8, u64, Ordering),
     Unique,
-    /// Properties that an object needs, always or if it has the first one.
+    /// The properties that an object must have. If the `Option` is set, they are required only when the object has that property.
     Required(Option<String>, Vec<String>),
 }
 
@@ -32,7 +33,7 @@ const ARRAY: u8 = 1 << 3;
 const OBJECT: u8 = 1 << 4;
 
 impl KeywordCheck {
-    /// Leaves out `pattern` and the limits of `contains`.
+    /// Compiles the keywords of one subschema into checks. `pattern` and the limits of `contains` are not handled here.
     pub(super) fn read_all(keywords: &Map<String, Value>) -> Result<Vec<Self>, SchemaError> {
         let mut checks = Vec::new();
         for (keyword, value) in keywords {
@@ -40,7 +41,7 @@ impl KeywordCheck {
                 SchemaError::new(format_args!("invalid {keyword:?}: {value} is not {wanted}"))
             })?;
         }
-        // A wrong type is the most useful reason.
+        // Check the type first, because a wrong type makes the most useful error message.
         checks.sort_by_key(|check| !matches!(check, Self::Types(..)));
         checks.shrink_to_fit();
         Ok(checks)
@@ -93,7 +94,7 @@ impl KeywordCheck {
         Ok(())
     }
 
-    /// Whether the value passes, and the steps beyond the first that this took.
+    /// Returns whether the value passes this check, and the number of additional steps to charge against the work limit.
     pub(super) fn judge(&self, value: &Value) -> (bool, usize) {
         match (self, value) {
             (Self::Types(_, allowed), _) => (allowed & bits_of(value) != 0, 0),
@@ -123,7 +124,7 @@ impl KeywordCheck {
         }
     }
 
-    /// Leaves the value out: the message may reach a log.
+    /// Builds the error message for a value that fails this check. It never quotes the value, because the message may be logged.
     pub(super) fn refusal(&self, value: &Value) -> String {
         match self {
             Self::Types(names, _) => format!("the value is not of type {names}"),

@@ -36,9 +36,11 @@ impl JsonSchema {
 pub(super) struct JsonInclusion<'a> {
     pub(super) reader: &'a SchemaGraph,
     pub(super) writer: &'a SchemaGraph,
-    /// Verdicts on a reader's subschema and the writer's. A pair counts as readable while it is being compared.
+    /// The results so far for a reader's subschema against a set of the writer's subschemas. A pair counts as readable while it is
+    /// being compared, so that the comparison of recursive schemas ends.
     known: BTreeMap<(usize, Vec<usize>), bool>,
-    /// The readable pairs of `known` in order. When a pair fails, the later ones may have relied on it.
+    /// The pairs that `known` counts as readable, in the order in which they were added. When a pair turns out unreadable, the
+    /// results of the later ones may have relied on it.
     assumed: Vec<(usize, Vec<usize>)>,
     /// Pairs that are known to be the same, or to differ.
     same: BTreeMap<(usize, usize), bool>,
@@ -46,7 +48,7 @@ pub(super) struct JsonInclusion<'a> {
     pub(super) pattern_bytes_left: usize,
     path: Vec<String>,
     found: Vec<Incompatibility>,
-    /// Comparisons under way whose reasons are not wanted.
+    /// The number of speculative comparisons in progress. While there is one, no reasons for failures are recorded.
     tries: usize,
     depth: usize,
     steps: usize,
@@ -118,7 +120,8 @@ impl<'a> JsonInclusion<'a> {
         verdict
     }
 
-    /// Tries the node on the values as a whole, and then on each branch of the writer.
+    /// Whether the reader's subschema `node` accepts all of the writer's values. It first compares them as a whole, and if that
+    /// fails, each branch of the writer's `anyOf` or `oneOf` separately.
     fn each_choice(&mut self, node: &'a Subschema, written: &WrittenValues<'a>) -> bool {
         let mut rest = written.clone();
         let Some(branches) = rest.choices.pop() else { return self.keywords(node, written) };
@@ -197,7 +200,8 @@ impl<'a> JsonInclusion<'a> {
         if !parts.is_empty() {
             return parts.iter().all(|part| self.some_branch(branches, part));
         }
-        // With one branch of the right kind, as in an optional object, that branch gives the better reason.
+        // If only one of the reader's branches has the right JSON type, as in an optional object, that branch gives the better
+        // error message.
         let of_kind = |branch: &&usize| {
             WrittenValues::of(self.reader, &[**branch]).kinds & written.kinds != 0
         };
@@ -255,7 +259,8 @@ impl<'a> JsonInclusion<'a> {
         verdict
     }
 
-    /// Under `not`, reader and writer swap their roles.
+    /// Whether the reader's `not` subschema excludes only values that the writer's `not` excludes too. Reader and writer swap their
+    /// roles for this comparison.
     fn excludes_less(&mut self, ours: usize, theirs: usize) -> bool {
         let mut swapped = Self {
             tries: 1,
@@ -270,7 +275,7 @@ impl<'a> JsonInclusion<'a> {
 
     /// Whether two subschemas have the same keywords all the way down. Most of a new version is unchanged.
     fn is_same(&mut self, reader: usize, writer: usize) -> bool {
-        // Each pair with the position of the pair above it.
+        // This is a breadth-first search. Each pair of subschemas is stored with the index of its parent pair.
         let (mut pairs, mut seen, mut next) =
             (vec![((reader, writer), 0)], BTreeSet::from([(reader, writer)]), 0);
         while let Some((pair, _)) = pairs.get(next).copied() {

@@ -1,4 +1,7 @@
 //! The subschemas that a JSON Schema reaches, as a table in which every reference is resolved.
+//!
+//! A subschema applies "in place" if it describes the same value as its parent, as with `$ref` or `allOf`, and not a member or an
+//! item of that value.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use crate::limits::{
     MAX_IN_PLACE_DEPTH, MAX_SCHEMA_BYTES_WITH_REFERENCES, MAX_SPELLED_OUT_BYTES, MAX_SUBSCHEMAS,
 };
 
-/// The schema itself is the first node.
+/// The table of subschemas. Its first node is the root schema.
 pub(super) struct SchemaGraph {
     pub(super) nodes: Vec<Subschema>,
 }
@@ -108,7 +111,7 @@ impl SchemaGraph {
         let mut unevaluated = 0;
         for (at, node) in self.nodes.iter().enumerate() {
             let (_, size) = self.in_place_extent(at, 0, &mut known)?;
-            // The validator compiles everything in place again for each of these keywords.
+            // Each `unevaluated…` keyword needs all in-place subschemas once more, so they count against the limit again.
             if node.only("unevaluatedProperties").or(node.only("unevaluatedItems")).is_some() {
                 unevaluated += size;
             }
@@ -121,7 +124,7 @@ impl SchemaGraph {
         Ok(())
     }
 
-    /// The height and the size of the tree of subschemas in place.
+    /// Returns the height and the node count of the tree of subschemas that apply to the same value as the node `at`.
     fn in_place_extent(
         &self,
         at: usize,
@@ -197,7 +200,8 @@ fn unresolved(error: jsonschema::ReferencingError) -> SchemaError {
 /// Finds a reference whose name is the end of a URI, as it is after `$ref` was resolved against an `$id`.
 struct ReferencesByName {
     references: Arc<Vec<(String, Value)>>,
-    /// Counts the bytes handed out, because one reference can be reached under ever new URIs.
+    /// The total size of the referenced documents returned so far. It is counted because one document can be reached under any
+    /// number of URIs.
     bytes: AtomicUsize,
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use crate::error::SchemaError;
 
-/// One subschema without its annotations. `T` stands for a subschema below it.
+/// One subschema without its annotations. `T` is the type that refers to a child subschema, by default an index.
 #[derive(Debug)]
 pub(super) struct Subschema<T = usize> {
     /// Keywords whose value is no schema. `const` counts as an `enum`, and the schema `false` has an empty one.
@@ -32,7 +32,7 @@ const CHECKS: &str = "type enum minimum maximum exclusiveMinimum exclusiveMaximu
     minItems maxItems uniqueItems minContains maxContains minProperties maxProperties required dependentRequired";
 const SINGLE: &str = "not if then else additionalProperties unevaluatedProperties propertyNames contains unevaluatedItems";
 
-/// The reference of a subschema. A dynamic one counts as static.
+/// Returns the value of a subschema's `$ref`. `$dynamicRef` and `$recursiveRef` are treated like a plain `$ref`.
 pub(super) fn reference_of(value: &Value) -> Option<&Value> {
     ["$ref", "$dynamicRef", "$recursiveRef"].into_iter().find_map(|keyword| value.get(keyword))
 }

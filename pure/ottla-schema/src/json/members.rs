@@ -99,7 +99,7 @@ impl<'a> JsonInclusion<'a> {
         let known = self.patterns.entry(pattern).or_insert_with(compile);
         let mut steps = MAX_COMPARISON_STEPS;
         let matched = known.as_ref().and_then(|pattern| pattern.is_match(name, &mut steps).ok());
-        // A pattern that cannot be judged makes the comparison too complex.
+        // If the pattern is invalid or runs out of steps, all steps are charged, so that the comparison ends as too complex.
         self.spend(MAX_COMPARISON_STEPS - matched.map_or(0, |_| steps)) && matched == Some(true)
     }
 
@@ -107,7 +107,8 @@ impl<'a> JsonInclusion<'a> {
         WrittenValues::of(self.reader, ours).kinds == 0
     }
 
-    /// Patterns count as disjoint unless their text is the same.
+    /// Compares `patternProperties` and `additionalProperties`. Two patterns are assumed to match different names unless their text
+    /// is the same.
     fn unnamed_properties(&mut self, node: &'a Subschema, written: &WrittenValues<'a>) -> bool {
         let rest = |part: &Subschema| {
             part.only("additionalProperties").or(part.only("unevaluatedProperties"))

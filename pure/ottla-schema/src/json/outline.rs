@@ -50,7 +50,7 @@ impl JsonSchema {
         Some(FieldOutline { kind, when_empty })
     }
 
-    /// These subschemas, and all that describe the same value.
+    /// Returns the subschemas in `pending`, and all that apply to the same value through `$ref`, `allOf` and the like.
     fn in_place(&self, mut pending: Vec<usize>) -> Vec<&Subschema> {
         let mut seen = BTreeSet::new();
         while let Some(at) = pending.pop() {

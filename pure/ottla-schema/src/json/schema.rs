@@ -37,7 +37,7 @@ impl JsonSchema {
         patterns.filter_map(|(_, compiled)| compiled.as_ref().err().cloned()).collect()
     }
 
-    /// An estimate of the memory beyond that of the texts. Each subschema has several maps.
+    /// Estimates the memory of the parsed schema, without its texts. A subschema is large, because it has several maps.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.graph.nodes.len() * 1500 + self.validator.pattern_bytes
     }

@@ -14,10 +14,11 @@ use crate::error::SchemaError;
 use crate::limits::{MAX_COMPILED_PATTERN_BYTES, MAX_PATTERNS};
 use crate::pattern::CountedPattern;
 
-/// Numbers are positions in `nodes`, as in the graph.
+/// A compiled JSON Schema. The `usize` values in it are indexes into `nodes`, and are the same as in the schema's graph.
 pub(super) struct BoundedValidator {
     pub(super) nodes: Vec<CompiledSubschema>,
-    /// Each with its text. Another registry may have stored an invalid one: only a value that meets it is refused.
+    /// The compiled patterns, each with its text. Another registry may have stored a schema with an invalid pattern. Then only the
+    /// values that must be checked against that pattern are rejected.
     pub(super) patterns: Vec<(String, Result<CountedPattern, SchemaError>)>,
     pub(super) pattern_bytes: usize,
 }
@@ -30,7 +31,7 @@ pub(super) struct CompiledSubschema {
     pub(super) array: Option<Box<ArrayRules>>,
 }
 
-/// Subschemas for the value itself.
+/// A keyword whose subschemas apply to the value itself, and not to its members or items.
 pub(super) enum InPlaceRule {
     Always(usize),
     AnyOf(Vec<usize>),
@@ -43,7 +44,7 @@ pub(super) enum InPlaceRule {
 #[derive(Default, PartialEq)]
 pub(super) struct ObjectRules {
     pub(super) named: BTreeMap<String, usize>,
-    /// Pairs of a pattern and a subschema.
+    /// The `patternProperties`, as pairs of a pattern's index and a subschema's index.
     pub(super) by_pattern: Vec<(usize, usize)>,
     pub(super) additional: Option<usize>,
     pub(super) names: Option<usize>,
@@ -54,7 +55,7 @@ pub(super) struct ObjectRules {
 pub(super) struct ArrayRules {
     pub(super) prefix: Vec<usize>,
     pub(super) rest: Option<usize>,
-    /// The subschema, and the least and the most items that may fit it.
+    /// The `contains` subschema, and the minimum and maximum number of items that must fit it.
     pub(super) contains: Option<(usize, u64, u64)>,
     pub(super) unevaluated: Option<usize>,
 }

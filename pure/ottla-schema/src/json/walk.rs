@@ -30,7 +30,8 @@ enum WalkHalt {
     Unfit(Box<PayloadError>),
     /// The value does not fit a subschema that may fail.
     Tried,
-    /// No other branch may be tried: "invalid" under a `not` would let the value pass.
+    /// The check could not decide, so it ends with this error. Treating the value as merely invalid would be wrong, because an
+    /// enclosing `not` would then accept it.
     Undecided(Box<PayloadError>),
 }
 

@@ -1,4 +1,4 @@
-//! The values that a writer's subschemas allow, as far as a comparison needs to know them.
+//! Describes the set of values that the writer's JSON Schema allows, in as much detail as a compatibility check needs.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,15 @@ use serde_json::{Number, Value};
 use super::graph::SchemaGraph;
 use super::keywords::Subschema;
 
-/// Values that fit several subschemas at once.
+/// The set of values that satisfy all of some subschemas of the writer.
 #[derive(Clone)]
 pub(super) struct WrittenValues<'a> {
     graph: &'a SchemaGraph,
     /// The subschemas, with `$ref` and `allOf` followed.
     pub(super) parts: BTreeSet<usize>,
-    /// The branches of each `anyOf` and `oneOf` of the parts that is not yet decided.
+    /// For each `anyOf` and `oneOf` in `parts` for which no branch has been chosen yet, the list of its branches.
     pub(super) choices: Vec<Vec<usize>>,
-    /// Bits of [`KINDS`].
+    /// The JSON types that the values may have, as bits of [`KINDS`].
     pub(super) kinds: u8,
     /// The only possible values, if there is an `enum`.
     pub(super) values: Option<Vec<&'a Value>>,
@@ -75,7 +75,8 @@ impl<'a> WrittenValues<'a> {
         self
     }
 
-    /// The same values as several smaller sets, or nothing if they do not divide.
+    /// Splits this set into one set for each `enum` value, or else for each JSON type. Returns an empty list if that gives fewer
+    /// than two sets.
     pub(super) fn divided(&self) -> Vec<Self> {
         let kinds = KINDS.iter().filter(|(_, kind)| *kind != INTEGER && kind & self.kinds != 0);
         let parts: Vec<_> = match &self.values {
@@ -121,7 +122,7 @@ pub(super) fn kinds_of(node: &Subschema) -> u8 {
 }
 
 pub(super) fn kind_names(mut kinds: u8) -> String {
-    // No type name means only non-integers, so `number` includes `integer`.
+    // JSON Schema has no type name for non-integers alone, so `number` includes `integer`.
     kinds |= (kinds & NUMBER) >> 1;
     let mut names = Vec::new();
     for (name, kind) in KINDS {

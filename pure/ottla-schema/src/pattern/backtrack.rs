@@ -2,7 +2,7 @@
 
 use super::program::{CountedPattern, OpsLeft, OutOfSteps, PatternOp, is_edge};
 
-/// The most choice points and saved slot values on the backtracking stack.
+/// The maximum number of choice points and saved slot values on the backtracking stack.
 const TRAIL_MAX: usize = 1 << 20;
 const UNSET: usize = usize::MAX;
 
@@ -101,7 +101,8 @@ impl TrialSearch<'_> {
         None
     }
 
-    /// Reads the text of a group once more. As in JavaScript, a group that has not matched is empty.
+    /// Matches a back-reference: the text that `group` has captured must occur again at `at`. As in JavaScript, a group that has
+    /// not matched counts as empty.
     fn again(
         &mut self,
         number: u32,

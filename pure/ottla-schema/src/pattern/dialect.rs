@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use ottla_pattern::cursor::{PatternCursor as _, by_number};
 
-/// Most classes inside each other.
+/// The maximum nesting depth of character classes.
 const CLASS_DEPTH_MAX: usize = 32;
 const NO_CHARACTER: &str = r"[^\x{0}-\x{10ffff}]";
 const SPACES: &str =
@@ -187,7 +187,8 @@ impl DialectReader<'_> {
     }
 }
 
-/// No string has a lone surrogate, so a range loses those at its ends.
+/// Appends a range of code points to a class. Surrogates at the ends of the range are dropped, because no string contains a lone
+/// surrogate.
 fn put_range(items: &mut String, first: u32, last: u32) {
     let first = char::from_u32(first).unwrap_or('\u{e000}');
     let last = char::from_u32(last).unwrap_or('\u{d7ff}');

@@ -1,4 +1,7 @@
 //! Compiles a pattern into programs of simple instructions.
+//!
+//! A "program" is a list of instructions for the matchers in `scan` and `backtrack`. They count the instructions that they run as
+//! "steps" against a limit, so that no pattern can take unbounded time.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +14,11 @@ use crate::limits::{MAX_COMPILED_PATTERN_BYTES, MAX_PATTERN_BYTES};
 
 /// A compiled pattern.
 pub(crate) struct CountedPattern {
-    /// The first is the pattern itself. The others are the bodies of look-arounds and atomic groups.
+    /// The first program is the pattern itself. The others are the bodies of look-arounds and atomic groups.
     pub(super) programs: Vec<PatternProgram>,
     /// Sorted ranges of characters.
     classes: Vec<Box<[(char, char)]>>,
-    /// Places that backtracking remembers: two for each group, and one for each loop.
+    /// The number of text positions that the backtracking matcher saves: two for each group, and one for each loop.
     pub(super) slots: usize,
     /// Only back-references and atomic groups need backtracking. All other patterns take linear time.
     backtracks: bool,
@@ -36,14 +39,14 @@ pub(super) struct PatternProgram {
 #[derive(Clone, Copy)]
 pub(super) enum PatternOp {
     Class(u32),
-    /// From `least` to `most` characters of a class.
+    /// Matches between `least` and `most` characters of a class.
     Counted {
         class: u32,
         counter: u32,
         least: u32,
         most: u32,
     },
-    /// Goes on at both places. Backtracking tries the first one first.
+    /// Continues at both of these instructions. The backtracking matcher tries the first one first.
     Fork(u32, u32),
     Jump(u32),
     Edge(Assertion),
@@ -62,13 +65,13 @@ pub(super) enum PatternOp {
     Done,
 }
 
-/// Instructions that count as one step of a check.
+/// The number of instructions that count as one step against the work limit of a check.
 const OPS_PER_STEP: usize = 4;
-/// The work of a class of Unicode, or of folding the case of a class, counts like so many bytes.
+/// Building a Unicode class, or folding the case of a class, is slow. So it is charged against the memory limit as this many bytes.
 const WIDE_CLASS_BYTES: usize = 2048;
 
 impl CountedPattern {
-    /// Takes the memory of the result from `bytes_left`.
+    /// Compiles a pattern, and subtracts the memory of the result from `bytes_left`.
     pub(crate) fn compile(pattern: &str, bytes_left: &mut usize) -> Result<Self, String> {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(format!("it is longer than {MAX_PATTERN_BYTES} bytes"));
@@ -87,7 +90,7 @@ impl CountedPattern {
         Ok(compiler.made)
     }
 
-    /// Whether the pattern matches somewhere in the text. Takes its work from `steps`.
+    /// Whether the pattern matches somewhere in the text. The work that this takes is subtracted from `steps`.
     pub(crate) fn is_match(&self, text: &str, steps: &mut usize) -> Result<bool, OutOfSteps> {
         let mut ops = OpsLeft(steps.saturating_mul(OPS_PER_STEP));
         let found = match self.backtracks {
@@ -331,7 +334,7 @@ impl PatternCompiler<'_> {
 }
 
 impl PatternProgram {
-    /// Keeps the place for an instruction whose target is not known yet.
+    /// Adds a placeholder for an instruction whose jump target is not known yet, and returns its index.
     fn reserve(&mut self) -> usize {
         self.code.push(PatternOp::Done);
         self.code.len() - 1
@@ -355,7 +358,7 @@ fn ranges_of(class: &str, any_case: bool) -> Compiled<Box<[(char, char)]>> {
         HirKind::Class(Class::Unicode(class)) => {
             class.iter().map(|range| (range.start(), range.end())).collect()
         }
-        // The library's form of a class without members.
+        // This is how `regex-syntax` represents a class without members.
         HirKind::Class(Class::Bytes(class)) => {
             class.iter().map(|range| (range.start().into(), range.end().into())).collect()
         }

@@ -1,4 +1,7 @@
-//! Matches in linear time: it reads the text once for each program, and follows all choices side by side.
+//! Matches a regular expression in linear time by simulating its NFA. It reads the text once for each compiled program (the
+//! pattern, and each look-around), and follows all alternatives at the same time.
+//!
+//! A "choice" is one NFA thread. A "tick" numbers a position in the text.
 
 use std::collections::VecDeque;
 
@@ -28,19 +31,20 @@ struct PatternSearch<'a> {
     pattern: &'a CountedPattern,
     text: &'a str,
     ops: &'a mut OpsLeft,
-    /// For the body of each look-around, a bit for each place where a match of it ends. Empty until it is needed.
+    /// For the body of each look-around, a bit set of the text positions at which a match of that body ends. It is computed when
+    /// first needed.
     ends: Vec<Vec<u64>>,
 }
 
 /// The NFA threads that are alive at one position of the text.
 struct LiveChoices {
-    /// Instructions to follow at this place.
+    /// The instructions that still have to be followed at this position of the text.
     pending: Vec<u32>,
-    /// Instructions that want the next character.
+    /// The instructions that wait to read the next character.
     waiting: Vec<u32>,
     /// The last tick at which each instruction was followed.
     followed: Vec<u32>,
-    /// For each counted class, the ticks at which choices have entered it, oldest first.
+    /// For each counted repetition of a class, the ticks at which NFA threads have entered it, oldest first.
     counters: Vec<VecDeque<u32>>,
     /// One more than the number of characters read.
     tick: u32,
@@ -122,7 +126,7 @@ impl PatternSearch<'_> {
                     is_done = true;
                     false
                 }
-                // Only a pattern that backtracks has these.
+                // These instructions occur only in patterns that use the backtracking matcher.
                 PatternOp::Atomic(_)
                 | PatternOp::Save(_)
                 | PatternOp::Moved(_)

@@ -80,7 +80,7 @@ fn both_matchers_agree_with_the_library() {
     for _ in 0..600 {
         let pattern = dice.pattern(3);
         let library = fancy_regex::Regex::new(&pattern).unwrap();
-        // An atomic group that changes nothing makes the pattern backtrack.
+        // Adding an atomic group that does not change the result forces the second pattern to use the backtracking matcher.
         let own = [pattern.clone(), format!("{pattern}(?>z?)")].map(|one| compiled(&one).unwrap());
         for length in 0..10 {
             let text: String = (0..length).map(|_| dice.pick(&["a", "a", "b", "ä"])).collect();

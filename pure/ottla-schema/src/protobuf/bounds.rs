@@ -1,4 +1,5 @@
-//! Checks a parsed file before `prost-reflect` resolves it, where the library's time or stack has no bound of its own.
+//! Checks the limits of a parsed `.proto` file before `prost-reflect` resolves it, because that library does not bound its own time
+//! or stack depth.
 
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,

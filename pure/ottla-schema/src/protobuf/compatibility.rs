@@ -101,7 +101,8 @@ impl MessageComparison {
             (Kind::Message(_), _) | (_, Kind::Message(_)) => &KIND,
             (read, written) if encoding(&read) != encoding(&written) => &SCALAR_KIND,
             (Kind::String | Kind::Bytes, _) => return,
-            // A list takes a single number. Confluent's registry allows that only where the field has no label.
+            // A repeated field can read a single number. Confluent's registry allows that change only if the writer's field does
+            // not track presence, as an `optional` one does.
             _ if ours.is_list() == theirs.is_list()
                 || ours.is_list() && !theirs.supports_presence() =>
             {
@@ -159,7 +160,7 @@ impl MessageComparison {
     }
 }
 
-/// Types with the same name here can stand for each other on the wire.
+/// Names the wire encoding of a scalar type. Types with the same encoding can read each other's data.
 fn encoding(kind: &Kind) -> &'static str {
     match kind {
         Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => {

@@ -1,4 +1,6 @@
 //! Compiles a `.proto` text or a serialized descriptor together with its imports. It opens no file.
+//!
+//! The "pool" is the `DescriptorPool` of `prost-reflect`, which holds the files once their names are resolved.
 
 use std::collections::BTreeSet;
 
@@ -46,20 +48,22 @@ impl ProtobufSchema {
         if self.written.syntax() == "proto3"
             && self.resolved.file_descriptor_proto().syntax() != "proto3"
         {
-            // The field `syntax`, which the pool's copy has lost.
+            // Append the field `syntax = "proto3"`, because the descriptor pool holds this file as proto2 (see `editions`).
             bytes.extend(b"\x62\x06proto3");
         }
         BASE64_STANDARD.encode(bytes)
     }
 
-    /// The text that this schema's descriptor would get.
+    /// Prints the schema without the `json_name` options that equal their default. A client that sends this schema as a descriptor
+    /// gets that text.
     pub(crate) fn without_usual_json_names(&self) -> String {
         let mut file = self.written.clone();
         drop_usual_json_names(&mut file);
         print_file(&file, false)
     }
 
-    /// For a descriptor: its text with `map<K, V>`, and whether that text has the same message paths.
+    /// For a schema that came as a descriptor, returns its text with the map entry messages written as `map<K, V>`. The flag says
+    /// whether message paths (Confluent's message indexes) mean the same in that text.
     pub(crate) fn with_short_maps(&self) -> Option<(String, bool)> {
         let mut file = self.is_from_descriptor.then(|| self.written.clone())?;
         let keeps_paths = !file.message_type.iter().any(has_message_beside_map);
@@ -73,7 +77,7 @@ impl ProtobufSchema {
             && (!self.implicit.contains(field.full_name()) || field.kind().as_message().is_some())
     }
 
-    /// An estimate of the memory beyond that of the texts. Each schema has its own copy of the files that it imports.
+    /// Estimates the memory of the parsed schema, without its texts. Each schema has its own copy of the files that it imports.
     pub(crate) fn memory_bytes(&self) -> usize {
         let pool = self.resolved.parent_pool();
         let size = |name: &str, members: usize| (2 + members) * (900 + 2 * name.len());
@@ -128,10 +132,10 @@ impl ProtobufSchema {
 /// Confluent's name for the file of the schema itself.
 const OWN_NAME: &str = "default";
 
-/// The library finds the line of each error by a search through the whole file, so only small files get lines.
+/// Errors get line numbers only in files up to this size, because the library searches the whole file for the line of each error.
 const MAX_BYTES_FOR_LINES: usize = 32 << 10;
 
-/// Most imports without a reference. Each stands for all references.
+/// The maximum number of imports that match no schema reference. Each gets a placeholder file that stands for all references.
 const UNKNOWN_IMPORTS_MAX: usize = 100;
 
 /// The files of one schema, while they are compiled.
@@ -226,7 +230,7 @@ fn has_message_beside_map(message: &DescriptorProto) -> bool {
 }
 
 fn syntax_error(error: &protox::Error) -> SchemaError {
-    // Only the debug form has the line and the column. The library gives a bad import the words of a bad group.
+    // Only the error's debug form has the line and the column. The library reports a bad import path as "invalid group name".
     let located = format!("{error:?}")
         .replace("invalid group name", "invalid group name, or an import with . or .. in its path");
     SchemaError::new(

@@ -15,7 +15,8 @@ pub(super) struct ProtobufDecoder<'a> {
     schema: &'a ProtobufSchema,
     visitor: &'a mut dyn ValueVisitor,
     steps: usize,
-    /// The fields that the payload may still have. Each takes 24 bytes while its message is written.
+    /// The number of further field occurrences that the payload may have. Each takes 24 bytes of memory while its message is
+    /// decoded.
     fields_left: usize,
     depth: usize,
 }
@@ -39,7 +40,8 @@ impl<'a> ProtobufDecoder<'a> {
         decoder.message(of, &[WireField::sized(payload)], None)
     }
 
-    /// A message that occurs several times is merged. Inside an `Any`, it has the `url` of its type.
+    /// Decodes a message. If it occurs several times in the payload, its `parts` are merged. `url` is the type URL if the message
+    /// is inside an `Any`.
     pub(super) fn message(
         &mut self,
         of: &MessageDescriptor,
@@ -60,7 +62,8 @@ impl<'a> ProtobufDecoder<'a> {
         Ok(())
     }
 
-    /// The fields that count, in the order of their numbers and then of the payload.
+    /// Returns the message's field occurrences, sorted by field number and then in payload order. Those that a later field of the
+    /// same oneof has cleared are left out.
     fn fields_of<'p>(
         &mut self,
         of: &MessageDescriptor,
@@ -169,7 +172,7 @@ impl<'a> ProtobufDecoder<'a> {
         self.put(ValueStep::EndObject)
     }
 
-    /// Without an occurrence, the value is the zero of its type.
+    /// Decodes a field that is not repeated. If the field does not occur, its value is the zero value of its type.
     fn single(&mut self, kind: &Kind, own: &[WireField<'_>]) -> Decoded {
         let last = own.last().copied().unwrap_or_default();
         match kind {

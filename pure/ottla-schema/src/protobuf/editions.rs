@@ -1,4 +1,5 @@
-//! Brings files that the libraries refuse into a form that they take: editions, and proto3 with `id` beside `_id`.
+//! Rewrites `.proto` files that the Protobuf libraries reject into a form that they accept. This concerns files with editions, and
+//! proto3 files with similar field names such as `id` and `_id`.
 //!
 //! The parser gets an edition as proto3. The pool gets both kinds as proto2, which has every feature but implicit presence.
 
@@ -40,7 +41,7 @@ pub(super) fn as_proto3(text: &str) -> Result<Option<(String, String)>, SchemaEr
             ("reserved" | ",", name, "," | ";") if is_reserving && is_word(name) => {
                 Some(format!("\"{name}\""))
             }
-            // The parser knows weak imports, which this edition has dropped.
+            // The parser does not know `import option`. So it is passed as `import weak`, which edition 2024 has dropped.
             ("import", "option", _) if is_2024 => Some("weak  ".to_owned()),
             ("import", "weak", _) if is_2024 => Some("    ".to_owned()),
             (";" | "{" | "}", "export" | "local", "message" | "enum")
@@ -73,7 +74,8 @@ pub(super) fn restore(file: &mut FileDescriptorProto, edition: String) {
     });
 }
 
-/// Prepares a file for the pool. Adds the full names of the fields that lose their implicit presence to `implicit`.
+/// Converts a file into a form that the descriptor pool accepts, if necessary proto2. Adds the full names of the fields that lose
+/// their implicit presence to `implicit`.
 pub(super) fn lower(file: &mut FileDescriptorProto, implicit: &mut BTreeSet<String>) {
     file.message_type.iter_mut().for_each(part_json_names);
     match ProtoSyntax::of(file) {
@@ -179,14 +181,16 @@ pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
     })
 }
 
-/// The library applies a rule that protoc has dropped: names must differ in more than case and underscores.
+/// Whether two fields have names that differ only in case and underscores. The library rejects that, although protoc no longer
+/// does.
 fn has_similar_names(message: &DescriptorProto) -> bool {
     let names = message.field.iter().map(|field| field.name().replace('_', "").to_lowercase());
     names.collect::<BTreeSet<_>>().len() < message.field.len()
         || message.nested_type.iter().any(has_similar_names)
 }
 
-/// `a_b` and `aB` have one name in JSON, which proto2 allows. Each then keeps its own name.
+/// Resolves clashes of JSON names, which proto2 allows: `a_b` and `aB` would both be `aB`. Each such field gets its declared name
+/// as its JSON name.
 fn part_json_names(message: &mut DescriptorProto) {
     let usual = |field: &FieldDescriptorProto| camel_case(field.name(), false);
     let mut seen = BTreeSet::new();
@@ -198,7 +202,7 @@ fn part_json_names(message: &mut DescriptorProto) {
     message.nested_type.iter_mut().for_each(part_json_names);
 }
 
-/// Words, strings and single signs, each with its place.
+/// Splits a text into words, strings and single punctuation characters, each with its byte offset.
 fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> + Clone {
     let (bytes, mut at) = (text.as_bytes(), 0);
     std::iter::from_fn(move || {

@@ -1,4 +1,7 @@
 //! Finds the message of a record, and converts its payload by Protobuf's JSON mapping.
+//!
+//! A "path" is Confluent's list of message indexes. It precedes the payload, and says which message of the `.proto` file the
+//! payload is.
 
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::DescriptorProto;
@@ -12,7 +15,7 @@ use crate::error::PayloadError;
 use crate::json_text::JsonText;
 use crate::value_walk::ValueVisitor;
 
-/// Most messages that are tried for one path.
+/// The maximum number of candidate messages that are tried for one path.
 const READINGS_MAX: usize = 16;
 
 impl ProtobufSchema {
@@ -94,7 +97,7 @@ impl ProtobufSchema {
             let Ok(index) = usize::try_from(*index) else { return Vec::new() };
             let deeper = readings.iter().flat_map(|(scope, among)| {
                 let (among, scope): (&Vec<DescriptorProto>, _) = (*among, scope.clone());
-                // A file has no maps, and may have thousands of messages.
+                // Skip the count of map entry messages at the top level: a file has none there, and may have thousands of messages.
                 let is_file = std::ptr::eq(among, &self.written.message_type);
                 let maps = if is_file { 0 } else { among.len() - declared(among).count() };
                 let places = std::iter::once(index).chain(index.saturating_sub(maps)..index);

@@ -60,7 +60,7 @@ pub(super) fn print_file(file: &FileDescriptorProto, sort_imports: bool) -> Stri
 pub(super) enum ProtoSyntax {
     Two,
     Three,
-    /// The file's `syntax` has the year.
+    /// The file uses an edition. The descriptor's `syntax` field then holds the edition's year.
     Edition,
 }
 
@@ -88,7 +88,7 @@ impl<'a> ProtoScope<'a> {
         }
     }
 
-    /// Call it after the fields.
+    /// Prints the nested messages and enums. Call it after printing the fields, because a map or a group prints its own message.
     fn types(&self, messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> String {
         let left = messages.iter().filter(|message| self.unprinted.contains_key(message.name()));
         let printed = left.map(|message| {
@@ -226,7 +226,7 @@ fn field_options(field: &FieldDescriptorProto) -> Vec<String> {
     options.extend(field.default_value.as_ref().map(|value| {
         match (field.r#type.map(|_| field.r#type()), value.parse::<f64>()) {
             (Some(Type::String), _) => format!("default = {}", quoted(value.as_bytes())),
-            // A descriptor keeps these escaped.
+            // A descriptor stores the default of a bytes field already escaped.
             (Some(Type::Bytes), _) => format!("default = \"{value}\""),
             (Some(Type::Float | Type::Double), Ok(number)) if number.abs() >= 1e16 => {
                 format!("default = {number:?}")

@@ -113,7 +113,7 @@ fn spell_options(declaration: &mut DynamicMessage) -> Result<(), SchemaError> {
     Ok(())
 }
 
-/// Appends the key of `uninterpreted_option`, which has the number 999 in every kind of options.
+/// Appends the wire tag of `uninterpreted_option`, which is field 999 in every options message.
 fn tagged(out: &mut Vec<u8>) -> &mut Vec<u8> {
     prost_reflect::prost::encoding::encode_key(
         999,

@@ -29,9 +29,10 @@ impl ProtobufSchema {
 #[derive(Default)]
 struct TypeTreeBuilder {
     types: Vec<ValueType>,
-    /// The positions of messages and enums, by their full names.
+    /// The index of each message and enum in the tree's table of types, by its full name.
     named: BTreeMap<String, usize>,
-    /// Messages that have a position and no fields yet. A chain of them may be too long for recursion.
+    /// Messages that have an index in the table, but whose fields are not added yet. This list avoids recursion, because a chain of
+    /// messages may be very long.
     pending: Vec<(usize, MessageDescriptor)>,
 }
 
@@ -67,7 +68,7 @@ impl TypeTreeBuilder {
     }
 }
 
-/// A record comes without its fields.
+/// Maps a Protobuf type to a value type. For an ordinary message it returns a record type whose fields are still empty.
 fn type_of(kind: &Kind) -> ValueType {
     let integer = |bits, is_signed| ValueType::Integer { bits, is_signed };
     match kind {

@@ -15,7 +15,8 @@ const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800
 const NANOS_PER_SECOND: u32 = 1_000_000_000;
 
 impl ProtobufDecoder<'_> {
-    /// Writes the message and returns true, if it has such a form. Inside an `Any`, it has the `url` of its type.
+    /// Writes a well-known type in its special JSON form and returns true, or returns false if it has none. `url` is the type URL
+    /// if the message is inside an `Any`.
     pub(super) fn well_known(
         &mut self,
         of: &MessageDescriptor,
@@ -92,7 +93,8 @@ fn duration(seconds: i64, nanos: i32) -> Option<ScalarValue<'static>> {
     (has_one_sign && is_in_range).then_some(ScalarValue::Duration { nanos })
 }
 
-/// `None` if a path would not come back from its camel case.
+/// Formats a `FieldMask` as its paths in camel case, separated by commas. `None` if a path could not be converted back from camel
+/// case.
 fn mask_text(paths: &[WireField<'_>]) -> Option<String> {
     let each = paths.iter().map(|path| {
         let path = std::str::from_utf8(path.bytes).ok()?;

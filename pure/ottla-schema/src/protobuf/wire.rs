@@ -31,7 +31,7 @@ pub(super) fn check_outline(
 pub(super) struct WireField<'a> {
     pub(super) number: u32,
     wire_type: u8,
-    /// Without the key and the length.
+    /// The encoded value, without the field's tag and length prefix.
     pub(super) bytes: &'a [u8],
 }
 
@@ -198,7 +198,8 @@ impl WireCheck {
         }
     }
 
-    /// Readers unpack an `Any` with no limit of their own, so the depth inside must count here.
+    /// Checks the message inside an `Any`. Its nesting counts against the depth limit here, because consumers unpack an `Any`
+    /// without a limit of their own.
     fn packed_message(
         &mut self,
         any: &MessageDescriptor,

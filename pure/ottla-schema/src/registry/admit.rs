@@ -14,7 +14,7 @@ use super::subject::Subject;
 use crate::limits::{MAX_CACHED_SCHEMA_BYTES, MAX_CHECK_STEPS};
 use crate::{ParsedSchema, framing};
 
-/// What a topic requires of its keys, or on its values.
+/// What a topic requires of its keys, or of its values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SubjectRule {
     pub is_key: bool,
@@ -25,7 +25,7 @@ pub struct SubjectRule {
     pub decodes: bool,
 }
 
-/// The subject of a record.
+/// The subject name strategy, which says under which subject a record's schema must be registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SubjectStrategy {
     /// `orders-key` or `orders-value`.
@@ -39,7 +39,8 @@ pub enum SubjectStrategy {
 /// Why a key or a value is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Unfit {
-    /// Records of the registry that were not replayed yet could change this.
+    /// The schema is not registered as the topic requires. This may change once the registry has replayed newer records of
+    /// `_schemas`.
     Unregistered(String),
     Malformed(String),
 }
@@ -52,7 +53,7 @@ pub struct SchemaCheck<'a> {
     seen: BTreeMap<SchemaTag, SeenSchema>,
     /// The memory of the parsed schemas in `seen`.
     held_bytes: usize,
-    /// The steps that are left for all further payloads.
+    /// The remaining work budget, in steps, for all further payloads of the batch.
     pub(super) steps: usize,
 }
 
@@ -67,7 +68,7 @@ struct SeenSchema {
     stored: Arc<StoredSchema>,
     /// Set only if the rule needs the schema itself, and not just its id.
     parsed: Option<Arc<ParsedSchema>>,
-    /// The message paths whose subject has this schema.
+    /// The Protobuf message paths for which the schema is already known to be registered under the right subject.
     admitted: BTreeSet<Vec<i32>>,
 }
 
@@ -108,7 +109,8 @@ impl<'a> SchemaCheck<'a> {
             }
             Entry::Vacant(place) => {
                 let found = SeenSchema::find(registry, rule, tag)?;
-                // A batch may name more schemas than the cache holds, and each of them many times.
+                // Charge each parsed schema against the batch's limits of memory and steps, because a batch may name more schemas
+                // than the cache holds, and each of them many times.
                 let bytes = found.parsed.as_ref().map_or(0, |parsed| parsed.memory_bytes());
                 (*held_bytes, *steps) = (*held_bytes + bytes, steps.saturating_sub(bytes / 8));
                 place.insert(found)

@@ -46,7 +46,7 @@ impl Registry {
         self.reconfigure(subject, update, &[])
     }
 
-    /// The same, and removes the settings that have one of the names `cleared` in a request.
+    /// Like `configure`, and also removes the settings whose request field names are in `cleared`.
     ///
     /// # Errors
     /// See [`Registry::configure`].
@@ -219,7 +219,7 @@ impl Registry {
     }
 }
 
-/// A subject, its context, and all contexts.
+/// The scopes from which a subject gets its settings, in order: the subject itself, its context, and all contexts.
 fn scopes(subject: &Subject) -> [Subject; 3] {
     [subject.clone(), subject.beside(""), Subject::new(ALL_CONTEXTS)]
 }

@@ -96,7 +96,7 @@ impl ContractRules {
         self.all().any(|rule| rule.executor.as_deref() == Some(name))
     }
 
-    /// Clients skip or fail on a rule that is in the wrong list.
+    /// Checks that each rule is valid for the list that it is in, because clients skip a rule in the wrong list, or fail on it.
     pub(super) fn check(&self) -> Result<(), RegistryError> {
         let (migrating, others) =
             (["UPGRADE", "DOWNGRADE", "UPDOWN"], ["WRITE", "READ", "WRITEREAD"]);
@@ -134,7 +134,8 @@ impl ContractRules {
 }
 
 impl ContractRule {
-    /// The last of `modes` has two directions, and an action for each.
+    /// Returns what is wrong with this rule, if anything. `modes` are the modes that its list allows. Only the last of them covers
+    /// two directions, and so may have two actions.
     fn fault(&self, modes: [&str; 3]) -> Option<String> {
         let mode = self.mode.as_deref().unwrap_or("WRITEREAD");
         let is_name = self.name.chars().count() <= RULE_NAME_MAX

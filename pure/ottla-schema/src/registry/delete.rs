@@ -45,7 +45,8 @@ impl Registry {
         if is_permanent {
             self.erase(&mut records, doomed);
         } else {
-            // This record replaces an earlier one, so it must cover that one's versions too.
+            // After compaction this record replaces any earlier delete record of the subject, so it must cover the versions of that
+            // one too.
             let version = all.last().map(|last| last.version);
             let value = json(&SubjectJson { version, ..SubjectJson::of(subject) });
             self.write(&mut records, &EntryKey::DeleteSubject(subject.clone()), Some(value));
@@ -119,10 +120,10 @@ impl Registry {
     pub(super) fn erase(&self, records: &mut Vec<RegistryRecord>, versions: &[SubjectVersion]) {
         let Some(SubjectVersion { subject, .. }) = versions.first() else { return };
         let highest = self.contexts.get(subject.context()).map_or(0, |ids| ids.highest);
-        // Another registry writes no such record when it deletes the highest id.
+        // Another registry may have deleted the schema with the highest id without writing Ottla's `HighestIds` record.
         let is_unrecorded = self.uses(subject.context(), highest).next().is_none()
             && self.retired_ids.get(subject.context()) != Some(&highest);
-        // After compaction, only this record would show that the highest id was given.
+        // Write a `HighestIds` record, because after compaction nothing else would show that the highest id has been used.
         if is_unrecorded || versions.iter().any(|version| version.id == highest) {
             let mut highest_ids = self.retired_ids.clone();
             highest_ids.retain(|context, id| {

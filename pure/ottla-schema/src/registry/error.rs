@@ -9,7 +9,7 @@ pub struct RegistryError {
     pub message: String,
 }
 
-/// The `error_code` of an answer. Its first three digits are the HTTP status.
+/// The `error_code` of an error response. Its first three digits are the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegistryCode {
     Malformed = 400,
@@ -44,7 +44,7 @@ impl RegistryCode {
         RegistryError { code: self, message: message.into() }
     }
 
-    /// The HTTP status of the answer.
+    /// The HTTP status of the error response.
     pub fn status(self) -> u16 {
         let code = self as u16;
         if code < 1000 { code } else { code / 100 }

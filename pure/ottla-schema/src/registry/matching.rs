@@ -11,7 +11,7 @@ use crate::ParsedSchema;
 /// The property by which Confluent's clients tell versions of the same text apart.
 pub(super) const VERSION_PROPERTY: &str = "confluent:version";
 
-/// A parsed draft.
+/// A schema that a client has sent, parsed and ready to be compared with the stored versions.
 pub(super) struct SchemaCandidate {
     pub(super) parsed: ParsedSchema,
     pub(super) schema: StoredSchema,

@@ -4,7 +4,7 @@ use super::error::RegistryError;
 use crate::SchemaFormat;
 use crate::limits::MAX_SUBSCHEMAS;
 
-/// Is asked before each parse of a [`super::Registry`], so that the caller can limit the memory.
+/// A hook that [`super::Registry`] calls before each parse of a schema, so that its owner can limit the memory.
 pub trait ParseGate: Send + Sync {
     /// May wait for the memory.
     ///
@@ -17,11 +17,11 @@ pub trait ParseGate: Send + Sync {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ParseDemand {
     pub bytes: usize,
-    /// The registry has the schema already, so it must stay usable.
+    /// The schema is already stored in the registry, so it must stay usable even if its memory demand is high.
     pub is_stored: bool,
 }
 
-/// The libraries hold a text in several forms at once.
+/// The parsing libraries hold about this many copies of a schema's text at once, in several forms.
 const TEXT_COPIES: usize = 12;
 const JSON_OBJECT_BYTES: usize = 2000;
 const JSON_VALUE_BYTES: usize = 200;
@@ -29,7 +29,8 @@ const PROTOBUF_MEMBER_BYTES: usize = 3000;
 /// A member of a descriptor in base64 takes this many characters at least.
 const DESCRIPTOR_MEMBER_LENGTH: usize = 16;
 
-/// Counts the signs that begin or end the parts of a text. Those in strings and comments only raise the result.
+/// Estimates the memory for parsing a schema by counting the punctuation that begins or ends its parts. Punctuation in strings and
+/// comments only makes the estimate higher.
 pub(super) fn bytes_to_parse(format: SchemaFormat, text: &str) -> usize {
     let count = |signs: &[u8]| text.bytes().filter(|byte| signs.contains(byte)).count();
     let parts = match format {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::stored::StoredSchema;
 use crate::{ParsedSchema, SchemaFormat};
 
-/// Only a Protobuf path can have several.
+/// Returns the record names that a payload can have. There can be several only in Protobuf, where a message path may be ambiguous.
 pub(super) fn record_names(
     stored: &StoredSchema,
     parsed: &ParsedSchema,

@@ -28,7 +28,7 @@ impl Registry {
         let parsed = Arc::new(parsed.map_err(|error| {
             error.code.because(format!("Version {version} of subject '{subject}': {error}"))
         })?);
-        // Their memory is freed outside the lock.
+        // The evicted schemas are kept in a variable, so that they are freed after the cache's lock is released.
         let _evicted = self.cache().keep(key, &parsed, self.cache_bytes_max);
         Ok(parsed)
     }
@@ -99,7 +99,7 @@ impl Registry {
 }
 
 impl ParsedCache {
-    /// Returns the oldest schemas that had to make room.
+    /// Adds a parsed schema to the cache. Returns the oldest schemas, which were evicted to make room for it.
     fn keep(
         &mut self,
         key: VersionKey,

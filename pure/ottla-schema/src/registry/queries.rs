@@ -102,7 +102,7 @@ impl Registry {
         let in_subject = |context: &str| {
             self.subjects.get(&Subject::in_context(context, hint.name())).is_some_and(has_id)
         };
-        // Also `orders-shop.Order`, but not `orders-eu-value`.
+        // For the topic `orders`, this also matches the subject `orders-shop.Order`, but not `orders-eu-value`.
         let in_topic = |context: &str| {
             let start = Subject::in_context(context, &format!("{}-", hint.topic()));
             let near = self.subjects.range(&start..);
@@ -144,7 +144,7 @@ impl Registry {
         all.filter(|one| one != subject && is_live(one)).collect()
     }
 
-    /// The highest id that the context of a subject has given.
+    /// The highest schema id that has been assigned in the subject's context.
     pub fn highest_id(&self, subject: &Subject) -> i32 {
         self.contexts.get(subject.context()).map_or(0, |ids| ids.highest)
     }
@@ -180,7 +180,7 @@ impl Registry {
         self.parse_stored(&of.subject, of.version, &of.schema)
     }
 
-    /// The parsed schema of a version, if that needs no work.
+    /// Returns the parsed schema of a version if it is in the cache. It never parses.
     pub fn already_parsed(&self, of: &SubjectVersion) -> Option<Arc<ParsedSchema>> {
         self.cache().schemas.get(&(of.subject.clone(), of.version)).cloned()
     }
@@ -237,7 +237,7 @@ impl VersionChoice {
 }
 
 impl SoftDeleted {
-    /// Whether a version in this state is part of the answer.
+    /// Whether a query returns a version that is, or is not, soft-deleted.
     pub fn shows(self, is_deleted: bool) -> bool {
         self == SoftDeleted::Included || is_deleted == (self == SoftDeleted::Only)
     }

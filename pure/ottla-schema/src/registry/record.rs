@@ -12,8 +12,8 @@ use super::settings::SubjectSettings;
 use super::stored::{SchemaGuid, SchemaReference, StoredSchema};
 use super::subject::Subject;
 
-/// The records that carry out a change, and its answer. The records must be appended together, directly after those that were
-/// replayed.
+/// The `_schemas` records that carry out a change, and the reply for the client. The records must be appended together, directly
+/// after those that were replayed.
 #[derive(Debug)]
 pub struct RegistryChange<T> {
     pub records: Vec<RegistryRecord>,
@@ -36,7 +36,8 @@ pub(super) enum EntryKey {
     DeleteSubject(Subject),
     ClearSubject(Subject),
     Context(String),
-    /// Ottla's own record: the highest ids that were given, where their schemas are gone.
+    /// A record that only Ottla writes. It stores the highest assigned schema id of each context in which that id's schema has been
+    /// deleted.
     HighestIds,
 }
 
@@ -192,7 +193,7 @@ pub(super) struct ContextJson<'a> {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct HighestIdsJson {
-    /// By context.
+    /// The highest assigned schema id of each context.
     pub(super) highest_ids: BTreeMap<String, i32>,
 }
 

@@ -21,7 +21,7 @@ use crate::CompatibilityLevel;
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SchemaDraft {
-    /// If it is empty, the text of the latest version gets new metadata or rules.
+    /// The schema's text. If it is empty, the latest version's text is used, with the new metadata or rules.
     #[serde(deserialize_with = "or_default")]
     pub schema: String,
     /// `AVRO` if it is missing.
@@ -31,11 +31,11 @@ pub struct SchemaDraft {
     pub references: Vec<SchemaReference>,
     pub metadata: Option<ContractMetadata>,
     pub rule_set: Option<ContractRules>,
-    /// For an import.
+    /// The id that the schema must get. It is for subjects in IMPORT mode.
     pub id: Option<i32>,
     /// The version that the schema must get. With -1 it must be the latest, even if an earlier one has the same text.
     pub version: Option<i32>,
-    /// Its compatibility is not checked. The request says so beside its body.
+    /// Skips the compatibility check. This flag comes from the request's URL, and not from its body.
     #[serde(skip)]
     pub is_forced: bool,
 }
@@ -175,7 +175,8 @@ impl Registry {
             }
             _ => return Err(invalid("the field \"schema\" is missing or empty")),
         };
-        // Serializers send their schema again at each start, also to a node with less memory.
+        // A text that is already stored is parsed as a stored schema, which must stay usable: serializers register their schema
+        // again at each start, possibly on a node with less memory.
         let mut versions = self.each_version(subject, SoftDeleted::Hidden);
         let is_stored = versions.any(|one| &*one.schema.text == text);
         let parsed =
@@ -202,7 +203,8 @@ impl Registry {
         let (metadata, rules) =
             (draft.metadata.clone().map(Box::new), draft.rule_set.clone().map(Box::new));
         let schema = StoredSchema::new(parsed.format().name(), text, references, metadata, rules);
-        // If the short text has other message paths, a registration makes a version that has the right ones.
+        // A Protobuf descriptor may also match a stored text that has `map<K, V>`. If message paths mean something else in that
+        // text, only a lookup accepts the match, and a registration creates a new version.
         let short = parsed.with_short_maps().filter(|(_, keeps_paths)| *keeps_paths || is_look_up);
         let form = SchemaGuid::of_text(&canonical);
         let short_form = short.map(|(text, _)| SchemaGuid::of_text(&text));
@@ -249,7 +251,7 @@ impl Registry {
         )
     }
 
-    /// The reasons against a candidate as the next version.
+    /// Returns the reasons why the candidate schema may not become the subject's next version.
     fn objections(
         &self,
         subject: &Subject,
@@ -292,7 +294,7 @@ impl Registry {
                     .is_none_or(|key| known.schema.property(key) == candidate.schema.property(key))
         });
         let mut faults = Vec::new();
-        // One at a time: a subject may have more versions than fit into memory when they are parsed.
+        // Parse the earlier versions one at a time, because all of them together may not fit into memory.
         for known in earlier.take(reach) {
             let old = self.parsed(&known).map_err(|error| {
                 error

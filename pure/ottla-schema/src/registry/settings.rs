@@ -26,7 +26,7 @@ pub struct SubjectSettings {
     /// Stored for other registries. Ottla always checks the form of rules, and never their expressions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub validate_rules: Option<bool>,
-    /// Requests call it `compatibility`.
+    /// The compatibility level. Requests call this field `compatibility`.
     #[serde(alias = "compatibility", skip_serializing_if = "Option::is_none")]
     pub compatibility_level: Option<String>,
     /// A property of the metadata. Only versions with the same value of it have to be compatible.
@@ -77,7 +77,7 @@ impl SubjectSettings {
 pub enum RegistryMode {
     ReadWrite,
     ReadOnly,
-    /// Of a context: read-only, also for subjects with a mode of their own.
+    /// A mode for a context. It makes the context read-only, including the subjects that have a mode of their own.
     ReadOnlyOverride,
     /// Schemas come with their ids, and their compatibility is not checked.
     Import,

@@ -25,9 +25,9 @@ pub struct Registry {
 /// The part of a [`Registry`] that its snapshots share.
 #[derive(Clone)]
 pub struct RegistryEntries {
-    /// The level where no record sets one.
+    /// The compatibility level that applies where no record sets one.
     pub(super) default_level: CompatibilityLevel,
-    /// No subject is without versions.
+    /// The versions of each subject, by version number. Every subject in this map has at least one version.
     pub(super) subjects: BTreeMap<Subject, BTreeMap<i32, VersionEntry>>,
     pub(super) contexts: BTreeMap<String, ContextIds>,
     /// The contexts that have a record of their own.
@@ -40,9 +40,11 @@ pub struct RegistryEntries {
     pub(super) delete_marks: BTreeSet<Subject>,
     /// The content of the record [`EntryKey::HighestIds`].
     pub(super) retired_ids: BTreeMap<String, i32>,
-    /// Keys that another writer has spelled differently. Their records outlive a tombstone with our spelling.
+    /// Record keys that another registry has written with different bytes for the same entry. Deleting the entry needs a tombstone
+    /// for each of them, because compaction compares the bytes of keys.
     spellings: BTreeMap<EntryKey, BTreeSet<Vec<u8>>>,
-    /// Snapshots share it until a version is removed: only then can a version's schema change.
+    /// The cache of parsed schemas. Snapshots share it until a version is removed, because only then can a version get another
+    /// schema.
     pub(super) parsed: Arc<Mutex<ParsedCache>>,
 }
 
@@ -77,7 +79,7 @@ pub(super) struct ContextIds {
 #[derive(Default)]
 pub(super) struct ParsedCache {
     pub(super) schemas: BTreeMap<VersionKey, Arc<ParsedSchema>>,
-    /// Oldest first.
+    /// The keys of `schemas` in the order of eviction, oldest first.
     pub(super) order: VecDeque<VersionKey>,
     pub(super) memory_bytes: usize,
 }
@@ -125,7 +127,7 @@ impl Registry {
         self.replay_at(key, value, None)
     }
 
-    /// The same with the record's timestamp, which answers show.
+    /// Like `replay`, and also stores the record's timestamp, which responses show.
     ///
     /// # Errors
     /// See [`Registry::replay`].
@@ -300,7 +302,7 @@ impl RegistryEntries {
                 entry.schema.guids().for_each(|guid| _ = ids.by_guid.remove(&(guid, entry.id)));
             }
         }
-        // The version may come back with another schema.
+        // Start a new cache of parsed schemas, because the removed version may be registered again with another schema.
         self.parsed = Arc::default();
     }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::contract::{ContractMetadata, ContractRules};
 
-/// The content behind an id.
+/// A schema as it is stored under its id: its type, text, references, metadata and rules.
 #[derive(Debug)]
 pub struct StoredSchema {
     /// `AVRO`, `PROTOBUF` or `JSON`. A topic of another registry may have further ones.
@@ -18,7 +18,7 @@ pub struct StoredSchema {
     pub metadata: Option<Box<ContractMetadata>>,
     pub rules: Option<Box<ContractRules>>,
     pub guid: SchemaGuid,
-    /// Computed at the first comparison.
+    /// The digests of the schema's text. They are computed when the schema is first compared with another.
     pub(super) forms: OnceLock<TextForms>,
     /// The record name of an Avro or JSON schema. It is computed when a record first needs it.
     pub(super) name: OnceLock<Option<String>>,

@@ -51,7 +51,8 @@ impl Subject {
         self.parts().1
     }
 
-    /// The subject that `text` means in a schema of this subject: it is in the same context unless it names one.
+    /// Resolves a subject name that a schema of this subject refers to. The result is in the same context, unless `text` names
+    /// another.
     pub fn beside(&self, text: &str) -> Subject {
         if text.starts_with(":.") {
             Subject::new(text)

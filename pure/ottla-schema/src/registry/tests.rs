@@ -110,7 +110,7 @@ fn draft(body: serde_json::Value) -> SchemaDraft {
     serde_json::from_value(body).unwrap()
 }
 
-/// Records with optional fields: each can read every other.
+/// Returns an Avro record schema with one optional field. All schemas from this function are compatible with each other.
 fn record(field: usize) -> SchemaDraft {
     let fields = json!([{"name": format!("f{field}"), "type": "int", "default": 0}]);
     let schema = json!({"type": "record", "name": "Order", "namespace": "shop", "fields": fields});
@@ -272,7 +272,8 @@ fn metadata_is_inherited_and_groups_versions() {
     assert_eq!(latest.schema.property("major"), Some("2"));
 }
 
-/// Goal: a topic of another registry keeps its ids, and its records go for good although their keys have other bytes.
+/// Goal: a `_schemas` topic from another registry keeps its ids, and a permanent delete removes its records although their keys are
+/// spelled with other bytes.
 #[test]
 fn records_of_other_registries_are_read_and_deleted_as_they_are_spelled() {
     let mut site = Site::new();
@@ -377,7 +378,7 @@ fn ids_of_another_registry_stay_used() {
     let unreadable = br#"{"id":7,"schema":"{}","metadata":{"properties":{"a":null}}}"#;
     assert!(site.registry.replay(key, Some(unreadable)).is_err());
     assert_eq!(site.add("a", &record(1)), Ok((8, 1)));
-    // The other registry gives a higher id, and deletes it for good.
+    // The other registry assigns a higher id, and then deletes that schema permanently.
     let values = [Some(br#"{"id":9,"schema":"{}"}"#.to_vec()), None];
     site.append(values.map(|value| RegistryRecord { key: key.to_vec(), value }).to_vec());
     site.delete("a", false).unwrap();

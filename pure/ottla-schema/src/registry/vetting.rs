@@ -13,7 +13,8 @@ use crate::ParsedSchema;
 const RESERVED_PROPERTY: &str = "confluent:reserved";
 
 impl Registry {
-    /// A flaw that the latest version has too is allowed: the subject could not evolve otherwise.
+    /// Rejects a new schema that has a flaw, such as a default of the wrong type. A flaw that the latest version has too is
+    /// allowed, because otherwise the subject could not evolve.
     pub(super) fn check_flaws(
         &self,
         new: &ParsedSchema,
@@ -28,7 +29,7 @@ impl Registry {
     }
 }
 
-/// The faults for `validateFields`.
+/// Returns the violations of the setting `validateFields`, which forbids field names that the metadata lists as reserved.
 pub(super) fn reserved_faults(
     (parsed, new): (&ParsedSchema, &StoredSchema),
     latest: Option<&SubjectVersion>,

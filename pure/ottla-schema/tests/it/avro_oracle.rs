@@ -1,8 +1,8 @@
-//! The structure of Avro schemas, against Apache's own parser for Rust.
+//! Tests that Ottla accepts and rejects the same Avro schemas as Apache's own parser for Rust (the "oracle").
 
 use ottla_schema::{ParsedSchema, SchemaFormat};
 
-/// Checks that `text` gets the verdict that the oracle gives `same`, and returns it.
+/// Checks that Ottla accepts `text` exactly if Apache's parser accepts the equivalent schema `same`. Returns whether they accept.
 fn is_taken(text: &str, same: &str) -> bool {
     let own = ParsedSchema::parse(SchemaFormat::Avro, text, &[]).map(drop);
     assert_eq!(own.is_ok(), apache_avro::Schema::parse_str(same).is_ok(), "{own:?}: {text}");

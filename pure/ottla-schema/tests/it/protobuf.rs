@@ -63,7 +63,7 @@ fn the_serialized_form_parses_to_the_same_schema() {
         proto(&proto(trailing_map).serialized().unwrap()).normalized(),
         proto(trailing_map).normalized()
     );
-    // A serializer that sends this form counts the map's entry.
+    // A serializer that sends the serialized descriptor counts the map's entry message in its message paths.
     let registered = proto(&proto(ORDER).serialized().unwrap());
     assert_eq!(registered.path_of_message("Order.Line"), Some(vec![0, 1]));
     assert_eq!(registered.normalized(), proto(ORDER).normalized());

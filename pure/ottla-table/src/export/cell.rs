@@ -19,7 +19,7 @@ pub struct FormulaGuard {
 pub(super) const APOSTROPHE: &str = r"\u0027";
 
 impl FormulaGuard {
-    /// The number of cells that have got an apostrophe.
+    /// The number of cells that got an apostrophe to escape a formula.
     pub fn changed(&self) -> u64 {
         self.changed.load(Relaxed)
     }
@@ -48,7 +48,7 @@ impl FormulaGuard {
         cell + "\""
     }
 
-    /// JSON as text that the loader reads exactly.
+    /// Formats JSON as a cell from which the loader gets exactly the same JSON back.
     pub fn document_cell(&self, json: &str) -> String {
         match is_changed(json) {
             true => self.text_cell(&json.replace('\'', APOSTROPHE)),
@@ -56,7 +56,7 @@ impl FormulaGuard {
         }
     }
 
-    /// Null is empty, a number keeps its digits, and an array or an object stays JSON.
+    /// Formats a JSON value as a cell. Null gives an empty cell, a number keeps its digits, and an array or an object stays JSON.
     pub(super) fn json_cell(&self, json: &str) -> String {
         match quoted_cell_text(json) {
             None if json == "null" => String::new(),

@@ -3,8 +3,8 @@
 use super::cell::{FormulaGuard, line};
 use crate::json;
 
-/// A field of a page's JSON that has a list of objects, either itself or as its `rows`. `None` if there is none.
-/// A table without rows gets the names of `blank_row`.
+/// Converts one table of a console page to CSV. `field` is a member of the page's JSON that is a list of objects, or has such a
+/// list as its `rows`; otherwise the result is `None`. A table without rows takes its header from `blank_row`.
 pub fn of_page(page: &str, field: &str, blank_row: Option<&str>) -> Option<String> {
     let table = json::member(page, field)?;
     let rows = json::items(json::member(table, "rows").unwrap_or(table))?;
@@ -25,7 +25,8 @@ pub fn of_page(page: &str, field: &str, blank_row: Option<&str>) -> Option<Strin
         .collect()
 }
 
-/// The reason why the tables of a page lack rows or numbers. A page says so, but a file cannot.
+/// Returns the reason why a page's tables are incomplete, if they are. The page shows this reason, but a CSV file has no place for
+/// it.
 pub fn gap_of_page(page: &str) -> Option<String> {
     let is_false = |name: &str| json::member(page, name) == Some("false");
     if is_false("is_measured") || is_false("is_complete") {

@@ -40,7 +40,7 @@ struct FilterCompiler<'a> {
     /// The variables of the loops around the current node.
     bound: Vec<String>,
     patterns: usize,
-    /// The steps of all nodes so far, and of the largest body of a loop.
+    /// The cost in steps of all expression nodes so far. The next field is the cost of the largest loop body.
     steps: usize,
     round_steps: usize,
 }
@@ -89,7 +89,8 @@ fn convert_arguments(name: &str, call: &mut CallExpr) {
     }
 }
 
-/// The division of two integers drops the fraction. A quotient that is compared with a double such as 0.5 must keep it.
+/// Makes the divisions in an expression keep their fraction. CEL's integer division drops it, which is wrong if the quotient is
+/// compared with a double such as 0.5.
 fn keep_fraction(node: &mut IdedExpr) {
     let Expr::Call(call) = &mut node.expr else { return };
     if ARITHMETIC.contains(&call.func_name.as_str()) && call.func_name != operators::MODULO {
@@ -122,7 +123,7 @@ fn is_number(node: &IdedExpr) -> bool {
     }
 }
 
-/// The first node of `a.b["c"]`, and all of its names.
+/// For a field path such as `a.b["c"]`, returns the id of its first expression node and all of its names.
 fn path_of(node: &IdedExpr) -> Option<(u64, Vec<&str>)> {
     let (above, name) = match &node.expr {
         Expr::Ident(name) => return Some((node.id, vec![name])),
@@ -238,7 +239,7 @@ impl FilterCompiler<'_> {
             return Err(self.syntax_error(call.args[0].id, "", NO_TIME.to_owned()));
         }
         self.rewrite_arguments(&name, call)?;
-        // Each piece takes many times the memory of its text, so the result is charged too.
+        // The result of `split` is charged against the step limit too, because each piece takes many times the memory of its text.
         if name == "split" {
             let args = vec![IdedExpr { id, expr: Expr::Call(std::mem::take(call)) }];
             *call = CallExpr { func_name: SPEND.to_owned(), target: None, args };
@@ -251,7 +252,8 @@ impl FilterCompiler<'_> {
         name: &str,
         call: &mut CallExpr,
     ) -> Result<(), FilterSyntaxError> {
-        // A macro adds to its result, and compares it. The interpreter recognizes those steps, and does them in place.
+        // Operators on a macro's accumulator (a name that begins with `@`) are not rewritten, because the interpreter recognizes
+        // them and updates the accumulator in place.
         let is_of_macro = matches!(
             call.args.first().map(|first| &first.expr),
             Some(Expr::Ident(first)) if first.starts_with('@')
@@ -312,7 +314,8 @@ impl FilterCompiler<'_> {
         Ok(())
     }
 
-    /// kafbat UI writes `record.` before each name, and has three names of its own.
+    /// Resolves a field path to its location in the record. It also accepts the spellings of kafbat UI: the prefix `record.`,
+    /// `keyAsText`, `valueAsText` and `timestampMs`.
     fn place(&mut self, names: &[&str]) -> Result<FieldLocation, String> {
         let names = if names.len() > 1 && names[0] == "record" { &names[1..] } else { names };
         Ok(match names {

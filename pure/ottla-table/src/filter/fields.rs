@@ -1,4 +1,7 @@
 //! The fields that a filter names, and their values in one record. One pass over an object finds all of its fields.
+//!
+//! A "slot" is one variable of the compiled filter, and stands for one field path. A "node" is the key, the value, or a member
+//! inside one of them. A "part" is the key or the value.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -30,7 +33,8 @@ pub(super) struct FieldPlan {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum FieldLocation {
-    /// 0 for the key and 1 for the value, and a position in [`FieldPlan::nodes`].
+    /// A key or value, or a field inside it. The first number is 0 for the key and 1 for the value, and the second is an index into
+    /// [`FieldPlan::nodes`].
     Node(usize, usize),
     AsText(usize),
     Headers,
@@ -70,7 +74,7 @@ impl FieldPlan {
         new
     }
 
-    /// The name of the variable.
+    /// Returns the name of the variable (`@N`) for a field, and adds a slot for it if it is new.
     pub(super) fn slot(&mut self, place: FieldLocation, usage: FieldUse) -> String {
         match place {
             FieldLocation::Node(part, _) | FieldLocation::AsText(part) => {
@@ -91,7 +95,8 @@ impl FieldPlan {
 
 #[derive(Default)]
 pub(super) struct FieldValues<'a> {
-    /// Each with the steps that a read costs.
+    /// The value of each variable, with the number of steps that reading it costs. `None` if the record has no readable value for
+    /// it.
     slots: Vec<Option<(FieldValue<'a>, usize)>>,
     pub(super) lacks_field: bool,
     pub(super) has_null: bool,
@@ -99,7 +104,7 @@ pub(super) struct FieldValues<'a> {
     pub(super) unreadable: Option<&'static str>,
 }
 
-/// The most values that are built from one record. A value takes several times the memory of its JSON.
+/// The maximum number of CEL values that are built from one record. A value takes several times the memory of its JSON.
 const VALUES_MAX: usize = 500_000;
 
 impl<'a> FieldValues<'a> {
@@ -184,7 +189,7 @@ impl VariableResolver for FieldValues<'_> {
     }
 }
 
-/// The JSON of each node. A part that is no valid object has no members.
+/// Finds the JSON text of each node of the plan. If the key or the value is not a valid JSON object, its members are absent.
 fn find_nodes<'a>(plan: &FieldPlan, parts: [PartView<'a>; 2]) -> Vec<Option<&'a str>> {
     let mut found = vec![None; plan.nodes.len()];
     for (node, wanted) in plan.nodes.iter().enumerate().filter(|(_, wanted)| !wanted.is_empty()) {
@@ -222,7 +227,8 @@ fn whole<'a>(part: PartView<'a>, usage: FieldUse, left: &Cell<usize>) -> Option<
     Some(value.unwrap_or_else(|| plain(part, usage)))
 }
 
-/// Bytes have no type, so they are a number where the filter wants one: as digits, or as Kafka's serializers write it.
+/// Converts a key or value that is not JSON to a CEL value. If the filter compares it with a number, it is read as one: from its
+/// digits, or as a big-endian integer of Kafka's serializers.
 fn plain(part: PartView<'_>, usage: FieldUse) -> FieldValue<'_> {
     let (bytes, wants_number) = (part.bytes(), usage == FieldUse::Number);
     let number = match part.text() {
@@ -253,7 +259,8 @@ fn headers<'a>(record: &RecordView<'a>, left: &Cell<usize>) -> FieldValue<'a> {
     Box::new(CelMap::from(map))
 }
 
-/// `json` is a slice of `typed`, if there is one. `is_loose` takes a text of digits as its number.
+/// Converts JSON to a CEL value. `json` must be a slice of `typed`, if that is given. With `is_loose`, a string of digits becomes a
+/// number.
 fn from_json<'a>(
     json: &'a str,
     typed: Option<&'a TypedJson>,

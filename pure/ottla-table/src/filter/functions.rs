@@ -2,6 +2,8 @@
 //!
 //! CEL says that values of different types are not equal. A filter with `zip == "50667"` on numbers would then silently match
 //! nothing. So such a comparison is an error here, and its record is reported as one that the filter could not evaluate.
+//!
+//! A "typed value" is a long, decimal, time or duration from a schema, which the record's JSON shows as a string.
 
 use std::cmp::Ordering;
 
@@ -104,7 +106,8 @@ fn order(left: &dyn Val, right: &dyn Val) -> Option<Option<Ordering>> {
     }
 }
 
-/// Records show a typed value as a string, so users write it as one.
+/// Compares a typed value, such as a time or a decimal, with a string literal, by parsing the literal as that type. Users write
+/// such values as strings, because records show them so.
 fn order_with_text(typed: &TypedScalar, text: &str) -> Option<Option<Ordering>> {
     let is_year_or_month = matches!(
         text.as_bytes(),

@@ -6,7 +6,7 @@ use cel::common::ast::operators::{ADD, DIVIDE, MODULO, MULTIPLY, SUBSTRACT};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum FilterNumber {
-    /// Its division drops the remainder, as CEL says of integers.
+    /// An integer. Dividing two integers drops the remainder, as CEL specifies.
     Integer(i128),
     Decimal(ExactDecimal),
     Double(f64),

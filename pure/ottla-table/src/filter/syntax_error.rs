@@ -6,7 +6,7 @@ use cel::{ExecutionError, ParseErrors};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FilterSyntaxError {
-    /// In characters, from 1. A line break counts as one.
+    /// The column of the mistake, counted in characters from 1. A line break counts as one character.
     pub column: usize,
     pub reason: String,
     /// The filter in one line.
@@ -14,7 +14,7 @@ pub struct FilterSyntaxError {
 }
 
 impl FilterSyntaxError {
-    /// `at` counts bytes.
+    /// Creates an error for the byte offset `at` in the filter's text.
     pub(super) fn new(text: &str, at: usize, reason: impl Into<String>) -> FilterSyntaxError {
         let column = text[..text.floor_char_boundary(at)].chars().count() + 1;
         FilterSyntaxError {

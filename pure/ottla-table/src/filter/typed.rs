@@ -1,5 +1,5 @@
-//! Longs, decimals, times and durations as values of CEL. Each is a number for operators, and its text for the functions
-//! of strings.
+//! The CEL values for the longs, decimals, times and durations that a schema has decoded. Operators treat each as a number, and
+//! string functions treat it as its text.
 
 use std::any::Any;
 
@@ -16,7 +16,7 @@ pub(super) struct TypedScalar {
     pub(super) kind: QuotedType,
     /// Times and durations count milliseconds, like the timestamp of a record.
     pub(super) number: FilterNumber,
-    /// As the record has it. The result of a calculation has none.
+    /// The value's text in the record. `None` for the result of a calculation.
     text: Option<Box<str>>,
 }
 
@@ -96,7 +96,7 @@ pub(super) fn text_of<'b>(value: &'b (dyn Val + '_)) -> Option<&'b str> {
     value.downcast_ref::<CelString<'_>>().map(CelString::inner)
 }
 
-/// `None` beyond 64 bits.
+/// Converts a whole number to a CEL integer. `None` if it does not fit into 64 bits.
 pub(super) fn integer(whole: i128) -> Option<FieldValue<'static>> {
     match i64::try_from(whole) {
         Ok(int) => Some(Box::new(CelInt::from(int))),

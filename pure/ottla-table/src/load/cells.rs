@@ -1,4 +1,5 @@
-//! Turns the text of a cell into JSON. Without a schema it never loses a digit, and with one it never guesses.
+//! Turns the text of a CSV cell into JSON. Without a schema it infers the type, but never in a way that loses a digit. With a
+//! schema it uses the field's type, and never guesses.
 
 use std::borrow::Cow;
 
@@ -31,7 +32,8 @@ pub(super) enum InferredCell {
     Date,
 }
 
-/// JavaScript and `jq` read every number as a double, which has all integers up to here, and all decimals of 15 digits.
+/// A double holds every integer up to this one exactly, and every decimal of 15 digits. That matters because JavaScript and `jq`
+/// read every number as a double.
 const EXACT_INTEGER_MAX: u64 = (1 << 53) - 1;
 const EXACT_DIGITS_MAX: usize = 15;
 /// A time in 1973, in milliseconds. Schemas count in milliseconds or smaller units, so a smaller number most likely has another
@@ -80,7 +82,8 @@ impl CellRules {
         reading
     }
 
-    /// A bad date that fits the other order shows that the other dates get their day and month swapped.
+    /// Fails if an invalid date would be valid with day and month swapped, because then the column's other dates are probably
+    /// misread too.
     pub(super) fn check_date_order(&self, cell: &str) -> Result<(), String> {
         let (order, name) = match self.dates {
             Some(DateOrder::DayFirst) => (DateOrder::MonthFirst, "mdy"),
@@ -155,7 +158,8 @@ impl CellRules {
         Ok(())
     }
 
-    /// pandas stores an integer column with missing values as doubles, and writes `3.0`. R writes `1e+05`.
+    /// Writes a cell as an integer, also if it is spelled as a double: pandas writes `3.0` in an integer column with missing
+    /// values, and R writes `1e+05`.
     fn write_integer(&self, out: &mut String, cell: &str) -> Result<(), String> {
         if is_digits(cell) && !cell.starts_with('0') {
             out.push_str(cell);
@@ -180,7 +184,7 @@ impl CellRules {
         Ok(())
     }
 
-    /// The digits with a decimal point, and without groups. `None` if the cell is no number.
+    /// Normalizes a number: it gets a decimal point and no thousands separators. `None` if the cell is not a number.
     fn number<'a>(&self, cell: &'a str) -> Result<Option<Cow<'a, str>>, String> {
         let (point, comma) = (|| digits_of(cell, '.', ','), || digits_of(cell, ',', '.'));
         let is_ambiguous = match self.decimal {
@@ -227,7 +231,7 @@ impl CellRules {
             ));
         }
         let mut text = date.unwrap_or_else(|| cell.to_owned());
-        // Spreadsheets and pandas leave out the time of day if it is midnight, and add that to a date.
+        // Spreadsheets and pandas drop the time from a timestamp at midnight, and add midnight to a plain date. Undo both.
         match text.strip_suffix("T00:00:00") {
             Some(date) if kind == FieldKind::Date => text.truncate(date.len()),
             None if kind != FieldKind::Date && !text.contains(':') => text += "T00:00:00",
@@ -276,7 +280,7 @@ impl CellRules {
     }
 }
 
-/// The spellings of JSON, of pandas and of Excel.
+/// Recognizes a boolean in the spellings of JSON, pandas and Excel.
 pub(super) fn boolean(cell: &str) -> Option<&'static str> {
     match cell.as_bytes() {
         b"true" | b"True" | b"TRUE" => Some("true"),
@@ -312,7 +316,8 @@ fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// `1.5e-05` and `1.2345E+03`, as programs print them. `1e5` may be a code.
+/// Whether the cell is in scientific notation as programs print it, such as `1.5e-05` or `1.2345E+03`. `1e5` does not count,
+/// because it may be a code.
 fn is_scientific(cell: &str) -> bool {
     let Some((digits, exponent)) = cell.split_once(['e', 'E']) else { return false };
     let whole = digits.trim_start_matches('-').split('.').next().unwrap_or_default();
@@ -322,7 +327,8 @@ fn is_scientific(cell: &str) -> bool {
         && is_exact(digits)
 }
 
-/// Groups must have three digits each. Some countries put a space that does not break between them.
+/// Normalizes a number that has the decimal mark `mark` and the thousands separator `group`. A no-break space also counts as a
+/// separator, and each group after the first must have three digits.
 fn digits_of(cell: &str, mark: char, group: char) -> Option<Cow<'_, str>> {
     let unsigned = cell.strip_prefix('-').unwrap_or(cell);
     let (whole, fraction) = unsigned.split_once(mark).unwrap_or((unsigned, "0"));

@@ -1,4 +1,4 @@
-//! The plan for one column of a table, and its work on a cell.
+//! Decides the type of one column of a CSV file, and converts the column's cells to JSON.
 
 use ottla_schema::FieldKind;
 
@@ -10,7 +10,7 @@ use super::rows::CsvRow;
 use crate::json;
 
 pub(super) struct SheetColumn {
-    /// As the file calls it.
+    /// The column's name in the file.
     pub(super) name: String,
     pub(super) at: usize,
     pub(super) cells: CellType,
@@ -79,8 +79,8 @@ impl SheetColumn {
         let is_quoted_text = has_bare_numbers
             && rules.decimal.is_none()
             && cells.iter().all(|(row, cell)| row.quoted[self.at] && !cell.contains(','));
-        // A word such as "unknown" does not stop the other cells from being numbers. But a code such as 01067 shows that they are
-        // codes too.
+        // A word such as "unknown" does not stop the column's other cells from being numbers. But a cell such as 01067, which has
+        // digits and is not a number, shows that the column holds codes, which must stay text.
         let has_codes = cells.iter().zip(&readings).any(|((_, cell), reading)| {
             *reading != InferredCell::Number && cell.contains(|one: char| one.is_ascii_digit())
         });
@@ -159,7 +159,8 @@ impl SheetColumn {
         };
         let reading = match guess {
             ColumnType::Text => {
-                // The note about numbers must also come if the first rows had none.
+                // Remember that this text column has numbers, so that the user gets a note about them even if the first rows had
+                // none.
                 self.has_numbers = self.has_numbers
                     || cell.starts_with(|first: char| first.is_ascii_digit())
                         && json::is_number(cell);
@@ -246,7 +247,7 @@ impl SheetColumn {
 }
 
 impl ColumnType {
-    /// The type of a column for which the user has chosen this.
+    /// The cell type for a column whose type the user has set explicitly.
     pub(super) fn declared(self) -> CellType {
         CellType::Declared(match self {
             Self::Auto => return CellType::Guessed(self),

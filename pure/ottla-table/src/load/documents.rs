@@ -8,10 +8,10 @@ use crate::json::{self, StringTracker};
 #[derive(Default)]
 pub(super) struct JsonDocuments {
     key_field: Option<String>,
-    /// The kind of the key in its schema, once that was looked up.
+    /// The type of the key according to its schema, once that has been looked up.
     key_kind: Option<FieldKind>,
     place: ArrayPosition,
-    /// The documents and the line breaks before the pending text.
+    /// The number of documents before the pending text. The next field counts the line breaks before it.
     count: u64,
     lines: u64,
     /// The bytes of the next document that have been scanned, and the scanner's state after them.
@@ -84,7 +84,8 @@ impl JsonDocuments {
             let at = self.scanned;
             self.scanned += 1;
             let is_last = match byte {
-                // A string cannot go on in the next line, so the parser may as well refuse the text at once.
+                // End the document at a line break inside a string. JSON does not allow that, so the parser can reject the text at
+                // once.
                 _ if self.strings.takes(byte) => {
                     byte == b'\n' || self.depth == 0 && !self.strings.is_inside
                 }

@@ -9,7 +9,7 @@ pub(super) struct SheetLayout {
     pub(super) dialect: CsvDialect,
     /// 0 if the file has no header.
     pub(super) header_row: u64,
-    /// The first text above a header that was guessed.
+    /// The first text above the header row, if the header's position was guessed.
     pub(super) title: Option<String>,
 }
 
@@ -127,7 +127,7 @@ fn best_parse(
     usual
 }
 
-/// `None` for a table of one column.
+/// Chooses the parse in which the most rows match the header. `None` means that the table has only one column.
 fn chosen(mut readings: Vec<ParsedSample>, is_given: bool) -> Option<ParsedSample> {
     if !is_given && readings.iter().all(|reading| reading.matching_rows().is_none()) {
         // A first row with several cells is a header, even if no row fits it. Those rows are then rejected.
@@ -249,7 +249,8 @@ fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
     }
 }
 
-/// The pattern of a cell that looks like a value and not like a column name. For a time or a code, the pattern is its punctuation.
+/// For a cell that looks like a value and not like a column name, returns its shape, so that similar cells can be recognized. The
+/// shape of a time or a code is its punctuation.
 fn value_pattern(cell: &str) -> Option<String> {
     let cell = cell.trim();
     let digits = cell.bytes().filter(u8::is_ascii_digit).count();
@@ -277,7 +278,7 @@ impl SampleRow {
         self.cells.iter().map(|cell| cell.trim()).filter(|cell| !cell.is_empty())
     }
 
-    /// The cells up to the last one that is filled.
+    /// The number of cells up to the last one that is not blank.
     fn width(&self) -> usize {
         self.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
     }

@@ -24,7 +24,7 @@ pub(super) struct RowShape {
 }
 
 struct RowField {
-    /// `"name":`
+    /// The field's name as JSON, with its quotes and the colon: `"name":`.
     label: String,
     when_empty: EmptyField,
     source: FieldSource,
@@ -37,7 +37,8 @@ enum FieldSource {
 
 struct KeyColumn {
     at: usize,
-    /// With a schema: the kind, and the label if the key is an object of this field.
+    /// Set if the key has a schema. It holds the type of the key's field, and the field's JSON label if the key is an object with
+    /// this one field.
     typed: Option<(FieldKind, Option<String>)>,
 }
 
@@ -49,7 +50,7 @@ pub(super) struct PlanInput<'a> {
     pub(super) sample: &'a [SampleRow],
 }
 
-/// A name with more parts is no path.
+/// The maximum number of dot-separated parts in a column name that is read as a path to a nested field.
 pub(super) const PATH_DEPTH_MAX: usize = 32;
 
 impl RowShape {
@@ -245,7 +246,7 @@ fn null_words(column: &str, names: &[String], options: &LoadOptions) -> Vec<Stri
     own.map(str::to_owned).collect()
 }
 
-/// `None` leaves the type to the cells of the sample.
+/// Returns the column's type if the user or the schema declares one. With `None`, the type is guessed from the first rows.
 fn declared_type(
     name: &str,
     outline: Option<FieldOutline>,

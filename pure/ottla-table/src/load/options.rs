@@ -10,7 +10,7 @@ pub struct LoadOptions {
     pub encoding: Option<TextEncoding>,
     /// The column or the field that is also the key.
     pub key_field: Option<String>,
-    /// Earlier rows are not loaded.
+    /// The number of the first row to load. Earlier rows are skipped.
     pub first_row: u64,
     pub delimiter: Option<CellDelimiter>,
     pub header_row: Option<u64>,
@@ -38,7 +38,7 @@ pub struct LoadOptions {
     pub sends_empty_as_null: bool,
 }
 
-/// `COLUMN=CHOICE`
+/// An option for one column, written as `COLUMN=CHOICE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnChoice<T>(pub String, pub T);
 
@@ -204,7 +204,7 @@ impl FromStr for DateOrder {
     }
 }
 
-/// `Z` or `+01:00`.
+/// A time zone offset, written as `Z` or `+01:00`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UtcOffset(pub(super) String);
 

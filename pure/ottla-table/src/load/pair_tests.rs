@@ -90,7 +90,8 @@ fn loaded(file: &str) -> Result<Vec<LoadedRow>, String> {
     std::iter::from_fn(|| loader.next_row(LoadSchemas::default())).collect()
 }
 
-/// An object in a value loses its spaces and the order of its fields, and headers lose their order.
+/// Normalizes what a round trip may change: the spaces and the field order of a JSON object in the value, and the order of the
+/// headers.
 fn comparable(mut record: LoadedRow) -> LoadedRow {
     let json =
         record.value.as_deref().and_then(|value| serde_json::from_slice::<Value>(value).ok());

@@ -1,4 +1,6 @@
-//! Makes records of the rows of an export: the inverse of [`crate::export`].
+//! Turns the rows of a CSV file that Ottla has exported back into records. It is the inverse of [`crate::export`].
+//!
+//! Such a file may have a column of "exact JSON", which holds the values that their own cells cannot show exactly.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +17,11 @@ use crate::export::{EXACT_COLUMN, cell};
 use crate::json;
 
 pub(super) struct RecordShape {
-    /// As the file has them.
+    /// The column names as the file spells them.
     names: Vec<String>,
-    /// The positions of the columns whose names have no path.
+    /// The index of each column that is not a nested field, such as `key` or `offset`, by its name.
     whole: BTreeMap<String, usize>,
-    /// The key and the value.
+    /// The trees of the key's fields and of the value's fields.
     parts: [PathNode; 2],
     /// The name of each header, whether its cell is base64, and its column.
     headers: Vec<(String, bool, usize)>,
@@ -36,7 +38,8 @@ struct PathNode {
     column: Option<usize>,
     members: Vec<(String, PathNode)>,
     positions: BTreeMap<String, usize>,
-    /// Only an export of all columns tells null from a missing field. For another one the schema decides.
+    /// Whether an empty cell means null, and not a missing field. Only an export of all columns records that difference; for other
+    /// exports the schema decides.
     is_null_if_empty: bool,
 }
 
@@ -105,7 +108,8 @@ impl RecordShape {
                 part.mark_nulls(&schema, &[]);
             }
         }
-        // A load does not send the columns of a record's position. In a table that only looks like an export, they would vanish.
+        // The columns for a record's position (topic, partition, offset and so on) are not sent as data. So if an ordinary table
+        // were mistaken for an export, those columns would be lost.
         let is_position = |name: &String| PLACE.contains(&name.as_str()) || name == "topic";
         let has_content = !shape.names.iter().all(is_position);
         let has_other = PLACE.iter().chain(&["topic"]).any(|name| shape.whole.contains_key(*name));
@@ -142,7 +146,7 @@ impl RecordShape {
         format!("the file is an export, so the records get {source}")
     }
 
-    /// The console's file has the whole key and value, each with its format.
+    /// Whether the file is a download from the console, which has columns for the whole key and value, each with its format.
     fn is_of_console(&self) -> bool {
         self.whole.contains_key("value_format")
     }
@@ -187,7 +191,8 @@ impl RecordShape {
                 .ok_or_else(|| unfit("timestamp"))
         });
         let mut headers = self.headers(&full, named("headers"))?;
-        // Such a header names the schema of bytes that the export has decoded.
+        // Drop a schema id header unless its key or value was exported as raw bytes. The header describes the original encoding,
+        // and the export has decoded that.
         for (part, header) in PARTS.into_iter().zip([framing::KEY_HEADER, framing::VALUE_HEADER]) {
             let is_raw = !named(&format!("{part}_base64")).is_empty()
                 || named(&format!("{part}_format")) == "base64";
@@ -323,7 +328,7 @@ impl PathNode {
     }
 }
 
-/// The names in `value.a["b.c"]`.
+/// Splits a column name such as `value.a["b.c"]` into the names of its path.
 fn path_of(column: &str) -> Option<Vec<String>> {
     fn split_name(text: &str) -> (&str, &str) {
         text.split_at(text.find(['.', '[']).unwrap_or(text.len()))

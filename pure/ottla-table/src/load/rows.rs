@@ -20,7 +20,7 @@ pub(super) struct CsvRows {
     is_quoted: bool,
     has_balanced_quotes: bool,
     is_behind_return: bool,
-    /// The rows that were passed, empty lines included.
+    /// The number of rows read so far, including empty lines.
     pub(super) count: u64,
 }
 
@@ -29,7 +29,7 @@ enum CellState {
     Start,
     Plain,
     InQuotes,
-    /// The quote ends the cell, unless a second one follows.
+    /// The parser has just read a quote inside a quoted cell. That ends the cell, unless a second quote follows.
     AfterQuote,
     /// In the padding after a closing quote.
     AfterCell,
@@ -37,7 +37,7 @@ enum CellState {
 
 pub(super) struct CsvRow<'a> {
     pub(super) number: u64,
-    /// As the file has it, without its line end.
+    /// The row's text as it is in the file, without its line end.
     pub(super) raw: &'a str,
     text: &'a str,
     ends: &'a [(usize, bool)],
@@ -45,7 +45,7 @@ pub(super) struct CsvRow<'a> {
     pub(super) has_balanced_quotes: bool,
 }
 
-/// The most cells in a row. No spreadsheet has this many columns.
+/// The maximum number of cells in a row. No spreadsheet has this many columns.
 const CELLS_MAX: usize = 1 << 16;
 
 impl CsvRows {

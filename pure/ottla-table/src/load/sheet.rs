@@ -1,5 +1,8 @@
 //! Reads a CSV file: makes its plan from the first rows, skips its title and its empty rows, and checks each row against
 //! the header.
+//!
+//! The "plan" says how the columns are read: their names and their types. The "sample" is the first rows, from which the types are
+//! guessed.
 
 use super::cells::CellRules;
 use super::layout::{self, NO_DELIMITER, SAMPLE_BYTES_MAX, SampleRow, SheetLayout};
@@ -20,7 +23,7 @@ pub(super) struct CsvSheet {
 struct OpenSheet {
     layout: SheetLayout,
     rules: CellRules,
-    /// The rows that decide the types, until the header has come.
+    /// The first rows, from which the column types are guessed. They are kept until the header row has been read.
     sample: Vec<SampleRow>,
     /// The cells of the header, without their spaces.
     header: Vec<String>,
@@ -42,11 +45,11 @@ enum SheetShape {
     Export(Box<RecordShape>),
 }
 
-/// The lines whose cells decide the types.
+/// The number of lines from which the column types are guessed.
 const SAMPLE_LINES: usize = 1000;
 /// A longer quoted cell with line breaks most likely lacks its closing quote. It would take the rest of the file.
 const OPEN_CELL_BYTES_MAX: usize = 8 << 20;
-/// The plan names this many columns.
+/// The maximum number of columns that the plan lists for the user.
 const PLANNED_MAX: usize = 100;
 const QUOTES_ADVICE: &str = "--quotes none reads a quote as a sign like any other";
 
@@ -206,7 +209,7 @@ fn check_open_cell(rows: &CsvRows, options: &LoadOptions) -> Result<(), String> 
     }
 }
 
-/// Each of two joined files may have its byte order mark.
+/// Returns the row's cells without spaces and byte order marks. A mark can occur in a later row if two files were concatenated.
 fn names_in<'a>(row: &CsvRow<'a>) -> impl Iterator<Item = &'a str> {
     row.cells().map(|cell| cell.trim_start_matches('\u{feff}').trim())
 }

@@ -77,7 +77,7 @@ fn every_form_of_a_spreadsheet_gives_the_same_records() {
     }
 }
 
-/// The first rows are read as a whole, so only later ones meet the ends of pieces.
+/// The loader buffers the first rows as one sample, so the test needs many rows for some of them to be split between input pieces.
 #[test]
 fn rows_keep_their_numbers_and_cells_across_pieces() {
     let rows = (1..=60).map(|id| format!("{id};\"ö\"\"\r\n\"\r\n\r\n"));

@@ -1,4 +1,4 @@
-//! The view against a map, with readers of any speed.
+//! Tests the view against a plain map as its model, with readers of changes that run at any speed.
 
 use std::collections::BTreeMap;
 

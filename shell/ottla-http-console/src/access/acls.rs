@@ -73,7 +73,7 @@ pub(super) fn line(acl: &Acl) -> AclLine {
     }
 }
 
-/// `describe-configs` for `DESCRIBE_CONFIGS`.
+/// Converts a Kafka name to the spelling of the command line, for example `DESCRIBE_CONFIGS` to `describe-configs`.
 fn word(name: &str) -> String {
     name.to_lowercase().replace('_', "-")
 }
@@ -166,7 +166,7 @@ fn pattern_type(is_prefix: bool) -> AclPatternType {
     if is_prefix { AclPatternType::Prefixed } else { AclPatternType::Literal }
 }
 
-/// The ACLs differ only in their operations.
+/// Builds the `ottla` command for these ACLs, which must differ only in their operations.
 fn command(words: &'static str, acls: &[AclBinding]) -> ShellCommand {
     let command = ShellCommand::ottla(words);
     let Some(acl) = acls.first() else { return command };

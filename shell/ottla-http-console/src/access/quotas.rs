@@ -69,7 +69,7 @@ pub(super) async fn set(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
         .collect();
     let limit =
         form.number::<f64>("limit")?.ok_or_else(|| HttpError::new(422, "fill in the limit"))?;
-    // The form takes megabytes.
+    // The form gives byte rates in megabytes per second.
     let limit = if key.ends_with("_byte_rate") { (limit * 1e6).round() } else { limit };
     let admin = Admin::new(call.client()?);
     let key = Str::copy_from(key);

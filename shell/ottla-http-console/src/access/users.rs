@@ -45,7 +45,7 @@ pub(super) async fn list(call: Arc<HttpCall>) -> HttpResult<UsersPage> {
     })
 }
 
-/// The command never shows the password.
+/// Plans the change that sets a user's password. The equivalent command that the console shows never contains the password.
 pub(super) async fn set(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<ConsoleChange> {
     let is_new = form.text("user").is_empty();
     let name = if is_new { DisplayName::of(form.required("name")?) } else { form.name("user") };

@@ -16,7 +16,8 @@ use ottla_queue::QueueCounts;
 
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// Counts only the topics that `group` has. All numbers are unknown if a broker does not report its part.
+/// Adds up the share group's record counts from all brokers, for the topics in `group` only. All numbers are unknown if a broker
+/// does not report its counts.
 pub(super) async fn totals(
     call: &HttpCall,
     admin: &Admin<OsEnv>,
@@ -37,7 +38,7 @@ pub(super) async fn totals(
         let shown = reports.as_ref()?.iter().flatten().filter(|one| topics.contains(&one.topic_id));
         i64::try_from(shown.map(count).fold(0, u64::saturating_add)).ok()
     };
-    // The leaders forget a group without workers, but the share coordinators keep this count.
+    // The partition leaders forget a share group that has no members, so ask the share coordinators, which keep this count.
     let offsets =
         call.env.timeout(ANSWER_MAX, admin.share_group_offsets(&group.listing.group)).await;
     let given_up = offsets.ok().and_then(Result::ok).and_then(|offsets| {

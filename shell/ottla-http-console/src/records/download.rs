@@ -70,7 +70,7 @@ pub(super) async fn list(call: HttpCall) -> HttpResult<HttpResponse> {
         _ => return Err(HttpError::new(400, "the format is json, jsonl or csv")),
     };
     let name = format!("{}.{ending}", call.parameter("topic"));
-    // A search may write nothing for long, and must still notice that the browser has left.
+    // Watch for a disconnect, because a search may write nothing for a long time and must still notice that the browser has left.
     call.peer.is_watched.store(true, Relaxed);
     let query = RecordQuery::in_log_order(Arc::new(call))?;
     let mut scan = query.scan(None).await?;
@@ -103,7 +103,8 @@ struct TableShape {
 }
 
 impl TableShape {
-    /// The header comes first, so this reads all records once before the file begins.
+    /// Finds the columns of a CSV download. The header line needs all of them, so this reads all records once before the file
+    /// begins.
     async fn of(call: &HttpCall, scan: &mut RecordScan) -> HttpResult<TableShape> {
         let mut fields = ExportColumns::fields();
         fields.guard.is_off = call.queries("guard").any(|flag| flag == "false");

@@ -23,7 +23,8 @@ use crate::{frame, topic};
 const PAGE_RECORDS: usize = 50;
 /// After this time the page comes with the records that it has, and its script gets the rest.
 const PAGE_TIME_MAX: Duration = Duration::from_millis(150);
-/// The time between two lines of a stream. Each also shows whether the browser still listens.
+/// The interval at which a stream sends a line with its progress. Writing a line also detects whether the browser is still
+/// connected.
 pub(super) const REPORT_EVERY: Duration = Duration::from_millis(100);
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(2);
 
@@ -121,7 +122,7 @@ pub(super) async fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<Http
             let mut records = RecordLines::default();
             let is_done = gather(&query, &mut scan, &mut records, (count, REPORT_EVERY)).await?;
             count -= records.lines.len();
-            // A partition that does not answer keeps its position for a later try.
+            // A partition whose leader does not respond keeps its old position, so that a later request can try it again.
             let position = resumed.clone().into_iter().chain(scan.position()).collect();
             let step = ListStep {
                 next: query::write_position(&position),

@@ -34,7 +34,7 @@ const PAUSE_PER_RECORD: Duration = Duration::from_millis(5);
 const FAULT_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<HttpResponse> {
-    // A client of its own, because its fetches wait and would hold up the caller's other requests.
+    // Use a separate client, because the stream's fetches wait for new records and would delay the caller's other requests.
     let client = ottla_on_os::client_of(&call.node()?.gateway, &call.caller);
     let query = RecordQuery::of(Arc::new(call))?;
     let ends = query::read_position(form.text("ends"))?;
@@ -110,7 +110,8 @@ impl LiveTail {
         while !list::gather(&self.query, &mut scan, &mut records, (KEPT_MAX, REPORT_EVERY)).await? {
         }
         let next = self.ends.clone().into_iter().chain(scan.position()).collect();
-        // A partition that has failed is read again from its old end, unless the browser gets some of its records.
+        // A partition that has failed is read again from its previous end offset in the next step, unless this step sends some of
+        // its records to the browser.
         let is_passed = |index: &i32| {
             !scan.faults.contains_key(index)
                 || records.lines.iter().any(|line| line.partition == *index)

@@ -19,11 +19,11 @@ use crate::frame;
 use crate::leaders::TopicLeaders;
 
 const HEADERS_MAX: usize = 200;
-/// A browser cannot edit a larger record with ease.
+/// The maximum size of a record that the resend form offers, because a larger one is hard to edit in a browser.
 const EDITED_BYTES_MAX: usize = 200_000;
 const PARTS: [RecordPart; 2] = [RecordPart::Key, RecordPart::Value];
 
-/// The record of the path, also if its transaction is open or aborted.
+/// Reads the record that the URL names, even if its transaction is open or aborted.
 pub(super) async fn of_path(call: &HttpCall) -> HttpResult<StoredRecord> {
     let partition = topics::of_path(call)?.partition_of_path(call)?.partition;
     let text = call.parameter("offset");

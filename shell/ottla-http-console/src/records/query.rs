@@ -27,10 +27,10 @@ const COLUMNS_MAX: usize = 12;
 pub(super) struct RecordQuery {
     pub(super) call: Arc<HttpCall>,
     start: ListStart,
-    /// Empty for all.
+    /// The partitions that the user has chosen. Empty means all partitions.
     chosen: Vec<i32>,
     pub(super) search: Option<Arc<RecordSearch>>,
-    /// The names of the views of keys and of values.
+    /// The display formats that the user has chosen for keys and for values, such as `text` or `hex`.
     views: [String; 2],
     reads_uncommitted: bool,
     /// The fields that the list shows in place of the value.
@@ -50,8 +50,8 @@ impl RecordQuery {
         RecordQuery::new(call, ListStart::Newest)
     }
 
-    /// The same query in log order, for a download. The file may be loaded into a topic again. If the newest record came first, the
-    /// oldest value of each key would then win, and deleted keys would come back.
+    /// Parses the query for a download, which lists the oldest record first. The file may be loaded into a topic again. If the
+    /// newest record came first, the oldest value of each key would then win, and deleted keys would come back.
     pub(super) fn in_log_order(call: Arc<HttpCall>) -> HttpResult<Arc<RecordQuery>> {
         RecordQuery::new(call, ListStart::Offset(0))
     }
@@ -129,7 +129,8 @@ impl RecordQuery {
         Ok((leaders, partitions))
     }
 
-    /// A scan from the beginning of the list, or from `resumed`. A partition that `resumed` lacks has nothing more.
+    /// Starts a scan at the beginning of the list, or at the position `resumed`. A partition that is missing from `resumed` has
+    /// been read completely.
     pub(super) async fn scan(&self, resumed: Option<&TopicPosition>) -> HttpResult<RecordScan> {
         let (mut leaders, partitions) = self.leaders()?;
         if self.search.is_some() {
@@ -256,7 +257,7 @@ pub(super) async fn offload_if_large<T: Send + 'static>(
     Ok(turns.run(wording).await)
 }
 
-/// `0:12,1:7`
+/// Formats a position as pairs of partition and offset, such as `0:12,1:7`.
 pub(super) fn write_position(position: &TopicPosition) -> String {
     position.iter().map(|(index, offset)| format!("{index}:{offset}")).collect::<Vec<_>>().join(",")
 }

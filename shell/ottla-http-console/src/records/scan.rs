@@ -1,5 +1,6 @@
-//! Reads ranges of a topic's partitions towards the past or the future, and merges their records by time. It reads a
-//! partition only when that may have the next record, so its cost follows the records that it gives, not the topic.
+//! Reads offset ranges of a topic's partitions, forwards or backwards, and merges their records by timestamp. It reads a partition
+//! only when that may have the next record, so its cost depends on the number of records that it returns, and not on the size of
+//! the topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,7 +24,7 @@ use crate::leaders::{EARLIEST, FetchLimits, TopicLeaders, TopicPosition};
 /// Limits for one round of reads: the partitions, and the bytes of all leaders.
 const ROUND_PARTITIONS_MAX: usize = 256;
 const ROUND_BYTES: usize = USUAL_BYTES_MAX;
-/// The most bytes of buffered records, in all partitions together.
+/// The maximum size of the buffered records of all partitions together.
 const KEPT_BYTES_MAX: usize = 8 << 20;
 const EMPTY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -33,7 +34,7 @@ pub(super) struct RecordScan {
     is_backward: bool,
     search: Option<Arc<RecordSearch>>,
     pub(super) schemas: Arc<KnownSchemas>,
-    /// The offsets of the whole scan.
+    /// The offset range to scan in each partition, including the part that has already been read.
     ranges: BTreeMap<i32, Range<i64>>,
     partitions: BTreeMap<i32, PartitionScan>,
     /// Partitions that cannot be read, with the reason. The scan goes on without them.
@@ -43,7 +44,7 @@ pub(super) struct RecordScan {
 }
 
 pub(super) enum ScanStep {
-    /// Its schemas have been looked up.
+    /// The scan has found the next record. The record's schemas have already been looked up.
     Found(StoredRecord),
     /// The scan has advanced without finding a record.
     Moved,
@@ -104,7 +105,7 @@ impl RecordScan {
         }
     }
 
-    /// If its future is dropped, no record is lost.
+    /// Advances the scan by one record or one round of fetches. It is cancel-safe: if its future is dropped, no record is lost.
     pub(super) async fn step(&mut self) -> HttpResult<ScanStep> {
         // A lower rank comes earlier in the order of the scan.
         let rank = |millis: i64| if self.is_backward { !millis } else { millis };
@@ -160,7 +161,8 @@ impl RecordScan {
         for (led, fetched) in join_all(by_leader.into_iter().map(fetch)).await {
             let Some(fetched) = fetched? else { continue };
             silent.retain(|index| !led.contains(index));
-            // A leader gives the first partition a batch of any size. If no partition gets one, nothing is there.
+            // A leader returns a batch of any size for the first partition of a fetch. So if the response has no records at all,
+            // that partition has none left.
             let first = led.first().filter(|_| crate::leaders::has_no_records(&fetched));
             answers
                 .extend(fetched.into_iter().map(|one| (first == Some(&one.partition_index), one)));
@@ -246,7 +248,7 @@ impl RecordScan {
         Ok(())
     }
 
-    /// A new scan from here goes on with the next record.
+    /// Returns the position from which a new scan would continue with the next record.
     pub(super) fn position(&self) -> TopicPosition {
         let edge = |rest: Range<i64>| if self.is_backward { rest.end } else { rest.start };
         self.partitions

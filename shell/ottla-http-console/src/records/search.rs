@@ -17,7 +17,7 @@ use super::stored::{FramedPayload, KnownSchemas, SchemaName};
 #[derive(Default)]
 pub(super) struct RecordSearch {
     pub(super) text: Option<SearchText>,
-    /// `key`, `value` or `headers`; all others mean everywhere.
+    /// Where to search: `key`, `value` or `headers`. Any other text means all three.
     pub(super) place: String,
     /// Whether the list shows keys and values as integers.
     pub(super) as_numbers: [bool; 2],
@@ -98,5 +98,6 @@ impl RecordSearch {
     }
 }
 
-/// A compressed batch of a few kilobytes can have millions of empty headers.
+/// The maximum number of headers of a record that a filter reads. A compressed batch of a few kilobytes can have millions of empty
+/// headers.
 const HEADERS_MAX: usize = 100_000;

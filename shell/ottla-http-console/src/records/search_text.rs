@@ -110,7 +110,8 @@ fn pattern_of(text: &str) -> String {
         if is_json && sign.starts_with(|sign| JSON_SIGNS.contains(sign)) {
             let before = &text[..text.len() - rest.len()];
             let after = sign[1..].trim_ascii_start();
-            // A comma between two words belongs to a string, unless the indent of a next line follows it.
+            // A comma between two words is treated as ordinary text and not as JSON syntax, unless the indentation of a next line
+            // follows it.
             let is_prose = !sign[1..].starts_with("  ")
                 && before.ends_with(char::is_alphabetic)
                 && after.starts_with(char::is_alphabetic);

@@ -37,7 +37,8 @@ pub(super) enum TypedFormat {
 /// A key or a value.
 pub(super) struct TypedPayload {
     pub(super) sent: Option<Bytes>,
-    /// For `ottla produce`, which applies a schema itself.
+    /// The key or value for the equivalent `ottla produce` command. It is not encoded with the schema, because the command does
+    /// that itself.
     typed: Option<Bytes>,
 }
 
@@ -114,7 +115,8 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     }))
 }
 
-/// The defaults of a schema can make the values far larger than their texts.
+/// Converts the form's values to bytes, within a memory limit, because a schema's defaults can make them far larger than their
+/// texts.
 async fn read_values(
     work: &HttpWork,
     format: &TypedFormat,
@@ -232,7 +234,7 @@ impl TypedFormat {
                 let encoded = encoded.map_err(|reason| {
                     invalid_input(format!("the {part} does not fit {subject}: {reason}"))
                 })?;
-                // JSON has line breaks only between its tokens.
+                // Joining the lines is safe, because JSON can have line breaks only between its tokens.
                 let line: String = text.lines().map(str::trim).collect();
                 let sent = Some(framing::frame(*id, parsed.format(), path, &encoded).into());
                 return Ok(TypedPayload { sent, typed: Some(line.into()) });

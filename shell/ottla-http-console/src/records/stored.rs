@@ -21,12 +21,13 @@ use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, TypedJson, framing};
 use ottla_table::{PartView, RecordView};
 
-/// Binary data often looks like an id, and each unknown one costs a request. After this many of them, only ids that a registry may
-/// really have given are looked up.
+/// Binary data often looks as if it began with a schema id, and each unknown id costs a request. After this many unknown ids, only
+/// ids that are small enough to be real are looked up.
 const UNKNOWN_MAX: usize = 16;
 const LIKELY_ID_MAX: i32 = 1 << 20;
 const NAMES_MAX: usize = 1024;
-/// A compressed batch of a few kilobytes can have millions of empty headers, and the copy of each costs memory.
+/// The maximum number of headers that are copied from a record. A compressed batch of a few kilobytes can have millions of empty
+/// headers, and each copy costs memory.
 const HEADERS_KEPT_MAX: usize = 10_000;
 const LOOK_UP_MAX: Duration = Duration::from_secs(2);
 
@@ -263,7 +264,8 @@ impl KnownSchemas {
             let (path, payload) = framing::message_path(schema.format(), framed.rest).ok()?;
             let mut old = payload.to_vec();
             let mut new = schema.from_json_in(JsonStyle::Plain, &path, json).ok()?;
-            // A key must stay exact. A value may change the order of its fields and maps, and the spaces of its JSON.
+            // A key must keep exactly its bytes. A value may differ in the order of its fields and map entries, and in the spaces
+            // of its JSON.
             if part == RecordPart::Value {
                 old.sort_unstable();
                 new.sort_unstable();

@@ -1,4 +1,5 @@
-//! Files that a user loads, read as `ottla produce` reads them. A table is checked whole before its first row is sent.
+//! Uploads of files through the console, which are read as `ottla produce` reads them. A table is checked completely before its
+//! first row is sent.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -127,7 +128,8 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     change.with_preview(&preview)
 }
 
-/// Without a choice, the topic's schema is used if it has one. The text says why that is unknown.
+/// Returns the format for the file's values: the form's choice, or else the topic's schema if it has one. The optional text tells
+/// the user why it is unknown whether the topic has a schema.
 async fn format_of(
     call: &HttpCall,
     form: &ActionForm,

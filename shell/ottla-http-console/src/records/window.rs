@@ -1,5 +1,7 @@
-//! The scan of one partition, without any I/O. A log can only be read forwards, so a scan towards the past reads it in
-//! windows, each before the last, and keeps the end of each.
+//! The scan of one partition, without any I/O. A log can only be read forwards. So a backward scan reads it in "windows", which are
+//! offset ranges that each lie before the previous one, and keeps the last records of each window.
+//!
+//! A record is "ready" once it has passed the search and waits in the buffer to be returned.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -20,7 +22,7 @@ use ottla_table::filter::{FilterFailures, FilterVerdict};
 use super::search::RecordSearch;
 use super::stored::{self, KnownSchemas, SchemaName, StoredRecord};
 
-/// The most records that are buffered for one partition.
+/// The maximum number of records that are buffered for one partition.
 pub(super) const KEPT_MAX: usize = 100;
 /// The size that a window aims at, and the limits for one read of it.
 const WINDOW_BYTES: f64 = 2e6;
@@ -42,9 +44,9 @@ pub(super) struct ScanRules<'a> {
 
 #[derive(Debug)]
 pub(super) enum ScanError {
-    /// The scan goes on without the partition.
+    /// A batch cannot be read. The scan continues without this partition.
     Batch(String),
-    /// The scan ends: memory is lacking, or the filter costs too much.
+    /// The whole scan must end, because memory is lacking or the filter costs too much.
     Limit(HttpError),
 }
 
@@ -70,7 +72,7 @@ pub(super) struct PartitionScan {
     pub(super) unread: Range<i64>,
     /// The timestamp of the last record that was read, next to the unread offsets. `None` before the first record.
     pub(super) reached_ms: Option<i64>,
-    /// In the order of the scan.
+    /// The records that were found and not yet returned, in the order of the scan.
     pub(super) ready: VecDeque<FoundRecord>,
     /// Counts the records read so far on which the filter could not be evaluated.
     misses: FilterFailures,
@@ -105,7 +107,7 @@ impl PartitionScan {
         }
     }
 
-    /// The offsets that have been neither passed nor taken from `ready`.
+    /// The offsets that remain to be scanned, including those of the records that still wait in `ready`.
     pub(super) fn rest(&self, is_backward: bool) -> Range<i64> {
         match self.ready.front() {
             Some(first) if is_backward => self.unread.start..first.offset + 1,
@@ -119,7 +121,7 @@ impl PartitionScan {
         self.ready.front().map_or(self.misses, |first| first.misses)
     }
 
-    /// The offset and the most bytes of the next read.
+    /// The fetch offset and the maximum number of bytes for the next read.
     pub(super) fn next_read(&self, is_backward: bool) -> (i64, usize) {
         let offset = match &self.window {
             Some(window) => window.next,
@@ -131,8 +133,8 @@ impl PartitionScan {
         (offset, bytes.saturating_add(READ_BYTES_MIN).min(READ_BYTES_MAX))
     }
 
-    /// Takes the answer to [`Self::next_read`]. It may take long. `is_unlimited` says that the leader would have sent a
-    /// batch of any size.
+    /// Processes the fetch response for [`Self::next_read`], which may take a long time. `is_unlimited` says that the leader would
+    /// have sent a batch of any size.
     pub(super) fn advance(
         &mut self,
         answer: &PartitionData,
@@ -144,10 +146,10 @@ impl PartitionScan {
         if read.bytes > 0 {
             self.take(read, rules);
         } else if is_unlimited {
-            // Compaction has removed all records up to the end.
+            // The leader would have sent any batch and has sent none, so compaction has removed all records up to the end.
             self.take(ScanWindow { next: self.unread.end, bytes: 1, ..read }, rules);
         } else {
-            // The next batch may be larger than the read.
+            // The next batch may be larger than the fetch's byte limit, so ask for more bytes next time.
             self.bytes_per_offset = self.bytes_per_offset.max(READ_BYTES_MIN as f64) * 8.0;
         }
         Ok(())
@@ -164,7 +166,7 @@ impl PartitionScan {
         let mut aborted = AbortedProducers::of(answer);
         for batch in batches(answer.records.as_ref().unwrap_or(&Bytes::new())) {
             let (header, bytes) = match batch {
-                // A broker cuts an answer at its limit.
+                // A broker cuts a fetch response at its byte limit, so the last batch may be incomplete.
                 Err(BatchError::Truncated { .. }) => break,
                 batch => batch?,
             };
@@ -172,7 +174,8 @@ impl PartitionScan {
                 continue;
             }
             if rules.is_backward && self.window.is_none() && read.bytes == 0 {
-                // The whole batch is here, so the window begins with it.
+                // The first batch may begin before the requested offset. It has been fetched anyway, so extend the window to its
+                // start.
                 read.begin = header.base_offset.clamp(self.unread.start, asked);
             }
             (read.next, read.bytes) = (header.next_offset(), read.bytes + bytes.len());
@@ -317,9 +320,9 @@ fn unpack(codec: Compression, packed: &[u8], memory: &Arc<HttpMemory>) -> Result
     }
 }
 
-/// The transactions that a leader has named as aborted in one answer.
+/// Tracks the aborted transactions that a leader has listed in one fetch response.
 struct AbortedProducers {
-    /// First offset and producer, the earliest last.
+    /// The first offset and the producer id of each aborted transaction that has not been reached yet. The earliest is last.
     later: Vec<(i64, i64)>,
     current: BTreeSet<i64>,
     last_stable_offset: i64,
@@ -337,7 +340,8 @@ impl AbortedProducers {
         }
     }
 
-    /// `None` for committed records. It must see all batches in order.
+    /// Says whether a batch is aborted or its outcome is still unknown, and returns `None` otherwise. It must be called for all
+    /// batches in order.
     fn mark(&mut self, header: &BatchHeader, batch: &Bytes) -> Option<TransactionMark> {
         while let Some((_, producer)) =
             self.later.pop_if(|(first, _)| *first <= header.last_offset())

@@ -1,4 +1,4 @@
-//! Checks and registers a schema, sets a level, and deletes.
+//! The console's changes to the schema registry: checking and registering a schema, setting a compatibility level, and deleting.
 
 use std::sync::Arc;
 

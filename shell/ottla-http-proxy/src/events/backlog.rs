@@ -21,7 +21,8 @@ use super::reader::{EventSource, MEMORY_PAUSE};
 use super::tail::{self, TailRead, TopicTail, TopicTails};
 
 const TURN_MAX: Duration = Duration::from_secs(5);
-/// Short, because a stream that has reached the end should switch to the topic's shared reader (the tail).
+/// The time limit for one poll. It is short, because a stream that has reached the end should switch to the topic's shared reader
+/// (the tail).
 const POLL_MAX: Duration = Duration::from_millis(50);
 
 pub(super) struct BacklogReader {
@@ -31,12 +32,12 @@ pub(super) struct BacklogReader {
     pub(super) tail: Arc<TopicTail>,
     pub(super) format: EventFormat,
     pub(super) partitions: Vec<TopicPartition>,
-    /// Has an entry for each of the partitions.
+    /// The next offset to read. It has an entry for each partition of the stream.
     pub(super) offsets: StreamOffsets,
 }
 
 pub(super) enum BacklogPart {
-    /// The records of a partition below this offset are deleted.
+    /// The records of this partition below the offset `to` were deleted before the client read them.
     Gap { partition: i32, to: i64 },
     /// `reached` also advances over aborted records and transaction markers.
     Events { events: Vec<RecordEvent>, reached: StreamOffsets, _memory: HeldMemory },
@@ -105,7 +106,8 @@ impl BacklogReader {
                 break;
             }
         }
-        // The stream ends only once its other partitions have nothing more.
+        // An unreadable partition ends the stream only if this turn has made no progress, so that the other partitions are sent
+        // first.
         if self.offsets == began_at { reading::check_readable(&consumer) } else { Ok(()) }
     }
 

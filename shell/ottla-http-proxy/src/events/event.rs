@@ -1,4 +1,4 @@
-//! A record as the data of an event.
+//! Formats a Kafka record as the data of a server-sent event.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -18,13 +18,14 @@ use super::filter::{FilteredRecord, StreamFilter};
 /// An event of this size reserves its own memory. Smaller events are accounted for by the buffer that holds them.
 pub(super) const LARGE_EVENT_BYTES: usize = 64 << 10;
 
-/// Streams of the same format share their events.
+/// The options that decide the text of an event. Streams with equal options share their events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct EventFormat {
-    /// `None` takes the first that fits: a schema, JSON, text.
+    /// The format that the client has asked for. With `None`, the first that fits is used: a schema, JSON, or text.
     pub(crate) wanted: Option<PayloadFormat>,
     pub(crate) is_filtered: bool,
-    /// Without a wanted format, a key is never taken for JSON. As numbers, `1.1` and `1.10` would be one key in the client's map.
+    /// If set, a key is not treated as JSON unless the client asks for that format. As JSON numbers, `1.1` and `1.10` would become
+    /// the same key in the client's map.
     pub(crate) has_exact_keys: bool,
 }
 
@@ -36,7 +37,8 @@ impl EventFormat {
 
 #[derive(Clone)]
 pub(crate) struct RecordEvent {
-    /// If the text was decoded with schemas of other topics: their subjects, and the event without them.
+    /// Set if the record was decoded with schemas that belong to other topics. It holds the subjects of those schemas, and a
+    /// version of the event that does not use them, for callers who may not see those subjects.
     pub(super) guarded: Option<Arc<(Vec<SchemaOwners>, RecordEvent)>>,
     pub(crate) partition: i32,
     pub(super) offset: i64,
@@ -72,7 +74,7 @@ impl EventBuilder {
         })
     }
 
-    /// Call it inside [`HttpWork::run`].
+    /// Builds the event for a record. Call it inside [`HttpWork::run`].
     pub(super) async fn make(
         &self,
         work: &HttpWork,
@@ -104,7 +106,7 @@ impl EventBuilder {
 }
 
 impl RecordEvent {
-    /// The event as one caller may see it.
+    /// Returns this event, or its undecoded version if the caller may not see one of the schemas that it was decoded with.
     pub(crate) fn for_caller(&self, node: &StartedNode, caller: &HttpCaller) -> &RecordEvent {
         match self.guarded.as_deref() {
             Some((owners, bare)) if !owners.iter().all(|one| one.admit(node, caller)) => bare,
@@ -190,7 +192,7 @@ impl RecordEvent {
             text = text.replace(['\n', '\r'], " ");
         }
         text.push_str("]}\n\n");
-        // The formats and the headers may stand beside a value of the largest size.
+        // Allow a quarter more than the limit, so that the format names and the headers fit beside a value of the maximum size.
         if text.len() > bytes_max + bytes_max / 4 {
             return Err(too_large());
         }

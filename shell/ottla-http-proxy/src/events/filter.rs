@@ -1,4 +1,5 @@
-//! The filter of one stream. The streams of a topic share their events, so each event carries what a filter sees.
+//! The record filter of one event stream. All streams of a topic share their events, so an event also carries the copy of its
+//! record on which each stream evaluates its own filter.
 
 use bytes::Bytes;
 use ottla_client::ConsumedRecord;
@@ -11,8 +12,8 @@ use ottla_table::filter::{FilterFailures, FilterVerdict, RecordFilter};
 use ottla_table::{PartView, RecordView};
 use serde_json::json;
 
-/// A copy of a record, so that it does not keep its batch. The text of an event spells schemas as the REST proxy does,
-/// but a filter must see the same here as in the console.
+/// The record as a filter sees it. It is a copy, so that it does not keep its batch in memory. The event's text cannot be used
+/// instead: it has the REST proxy's JSON style, but a filter must see the same values as in the console.
 pub(super) struct FilteredRecord {
     place: (i32, i64, i64),
     parts: [FilteredPart; 2],
@@ -29,7 +30,7 @@ enum FilteredPart {
 const HEADER_BYTES: usize = size_of::<(Box<[u8]>, Option<Bytes>)>();
 
 impl FilteredRecord {
-    /// Call it inside `HttpWork::run`.
+    /// Copies a record and decodes its key and value. Call it inside `HttpWork::run`.
     pub(super) async fn of(schemas: &RecordSchemas, record: &ConsumedRecord) -> HttpResult<Self> {
         let copy = |bytes: Option<&Bytes>| bytes.map(|bytes| Bytes::copy_from_slice(bytes));
         let mut parts = [FilteredPart::Stored(None), FilteredPart::Stored(None)];
@@ -55,7 +56,7 @@ impl FilteredRecord {
 }
 
 pub(crate) struct StreamFilter {
-    /// Set in a stream of several topics.
+    /// The topic's name. It is set only if the stream has several topics.
     topic: Option<Str>,
     filter: RecordFilter,
     /// The filter's failures since the stream began. `reported` has the counts that were last sent to the client.

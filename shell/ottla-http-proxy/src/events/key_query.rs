@@ -1,4 +1,4 @@
-//! The parameters with which a request chooses keys of a view.
+//! The query parameters that select keys from a view, which is the node's in-memory table of a compacted topic.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::start;
 
 pub(crate) struct KeyQuery {
     is_binary: bool,
-    /// Empty for all keys.
+    /// The exact keys that the request asks for. Empty means all keys.
     keys: BTreeSet<Vec<u8>>,
     pub(crate) prefix: Vec<u8>,
     /// `None` stands for all partitions.
@@ -53,7 +53,8 @@ impl KeyQuery {
         first.transpose()
     }
 
-    /// The bytes of a key in the request's `key_format`. Events have keys in standard base64, so both alphabets count.
+    /// Converts a key from the request to bytes, according to `key_format`. Binary keys may use either base64 alphabet, because
+    /// events show keys in standard base64.
     pub(crate) fn decode(&self, text: String) -> HttpResult<Vec<u8>> {
         if !self.is_binary {
             return Ok(text.into_bytes());
@@ -74,7 +75,7 @@ impl KeyQuery {
     }
 }
 
-/// A key for `key_format=binary`. A path cannot have an empty segment, so the empty key is padding alone.
+/// Encodes a key for a URL with `key_format=binary`. The empty key becomes `=`, because a path cannot have an empty segment.
 pub(crate) fn base64url(key: &[u8]) -> String {
     if key.is_empty() { "=".to_owned() } else { BASE64_URL_SAFE_NO_PAD.encode(key) }
 }

@@ -1,4 +1,4 @@
-//! The connection of a stream, which the topics of that stream share.
+//! Writes the response of one server-sent event stream. If the stream has several topics, they all share this writer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +17,15 @@ pub(super) const PIECE_BYTES: usize = 32 << 10;
 /// A silent stream sends a comment after this time, so that proxies keep it and a lost client is noticed.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// The id of an event is the position in all topics of the stream, and a client that resumes there must lose nothing. So one topic
-/// at a time writes, and the id has the positions of the other topics as of the events that went before it.
+/// The shared writer of a stream. Only one topic at a time may write, because an event's id holds the positions in all topics, and
+/// a client that resumes from it must lose nothing. So the id may cover only events that were written before it.
 pub(super) struct StreamOutput(Mutex<EventWriter>);
 
 pub(super) struct EventWriter {
     node: Arc<StartedNode>,
     sender: ChunkSender,
-    /// The position of each topic as text. It is empty for a topic that is sent as state.
+    /// The position in each topic, as text. It is empty for a compacted topic whose current keys are sent instead of its log
+    /// (`from=state`).
     positions: Vec<String>,
     piece: String,
     sent_at: MonoTime,
@@ -61,7 +62,7 @@ impl EventWriter {
         position::write(text, topic_id, offsets);
     }
 
-    /// Adds the line `id:`, unless all topics are sent as state.
+    /// Adds the line `id:` with the stream's position. There is no such line if all topics use `from=state`, which has no position.
     pub(super) fn push_id(&mut self) {
         let mut separator = "id: ";
         for position in self.positions.iter().filter(|position| !position.is_empty()) {

@@ -1,5 +1,5 @@
-//! Makes events from the records of a consumer, a part at a time. With a schema, a poll of a few bytes can be
-//! gigabytes of text.
+//! Converts the records of a consumer to server-sent events, in parts of limited size. With a schema, a poll of a few bytes can
+//! become gigabytes of text.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl<'a> EventSource<'a> {
         self.records.is_empty()
     }
 
-    /// The next events. None come after `wait` without records, or after a pause for lack of memory.
+    /// Returns the next events. The list is empty if no record arrives within `wait`, or if there was no memory for an event.
     pub(super) async fn next(
         &mut self,
         consumer: &mut Consumer<OsEnv>,

@@ -1,4 +1,5 @@
-//! The events of the latest changes of all views. A thousand streams get each change, and only the first one has to encode it.
+//! A cache of the encoded events for the latest changes of all views (the in-memory tables of compacted topics). A thousand streams
+//! may get the same change, and only the first one has to encode it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,7 +7,8 @@ use parking_lot::Mutex;
 
 use super::event::{EventFormat, RecordEvent};
 
-/// The generation of a view, the number of a change, and the format.
+/// Identifies a cached event: the view's generation (which changes when it is rebuilt), the number of the change, and the event
+/// format.
 pub(super) type ChangeId = (u64, u64, EventFormat);
 
 #[derive(Default)]
@@ -15,7 +17,7 @@ pub(super) struct RecentChanges(Mutex<CachedEvents>);
 #[derive(Default)]
 struct CachedEvents {
     events: BTreeMap<ChangeId, RecordEvent>,
-    /// The oldest is first.
+    /// The ids of the cached events, oldest first.
     order: VecDeque<ChangeId>,
     bytes: usize,
 }

@@ -88,7 +88,8 @@ fn wants_state(call: &HttpCall) -> bool {
     call.queries("from").next().as_deref() == Some(start::STATE)
 }
 
-/// Each topic comes with whether it is sent as state.
+/// Starts the event stream. Each topic has a flag that says whether the client gets its current keys (`from=state`) instead of its
+/// log.
 async fn serve(
     shared: Arc<SharedReaders>,
     call: HttpCall,
@@ -141,7 +142,7 @@ async fn serve(
         }
         Ok(())
     });
-    // nginx would collect the events.
+    // Without this header, nginx would buffer the events.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(response)
 }

@@ -11,7 +11,8 @@ use ottla_http_records::topics::FoundTopic;
 use super::position::{self, StreamOffsets};
 use crate::time_text;
 
-/// Most partitions of a stream. Each event names the position in all of them, and a header has to carry that back.
+/// The maximum number of partitions in a stream. Each event's id has the position in all of them, and a client must send that id
+/// back in a request header.
 pub(super) const PARTITIONS_MAX: usize = 500;
 /// The value of `from` that asks for the last record of each key. A topic that is not compacted then begins at its end.
 pub(super) const STATE: &str = "state";
@@ -110,7 +111,8 @@ pub(super) async fn offsets(
             }
             let own = positions.into_iter().find(|(id, _)| id.is_none_or(|id| id == topic.id));
             let mut offsets = list(OffsetSpec::Earliest, Isolation::ReadCommitted).await?;
-            // Otherwise the topic was created again, and all its records are new to the caller.
+            // If the position has no entry for this topic id, the topic was created again, and the caller gets it from the
+            // beginning.
             if let Some((_, named)) = own {
                 for (partition, end) in list(OffsetSpec::Latest, Isolation::ReadUncommitted).await?
                 {

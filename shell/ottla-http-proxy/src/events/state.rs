@@ -2,6 +2,9 @@
 //!
 //! The stream keeps only a cursor in the topic's view. So it does not know which keys it has sent, and may send `gone` for a key
 //! that the caller never had.
+//!
+//! The "view" is the node's in-memory table with the latest record of each key. Its "generation" changes whenever it is rebuilt
+//! from the log, which invalidates all cursors.
 
 use std::sync::Arc;
 
@@ -30,7 +33,7 @@ pub(super) struct StateStream<'a> {
     source: StateSource,
 }
 
-/// The parts of a stream of state that can fail before the stream begins.
+/// The view and the options of a state stream. They are prepared before the response begins, because that can fail.
 pub(super) struct StateSource {
     view: ViewHandle,
     query: KeyQuery,
@@ -144,7 +147,7 @@ impl StateStream<'_> {
         Some(ChangeBatch { changes, is_at_end })
     }
 
-    /// The events for the caller, each after the line with its name.
+    /// Encodes a batch of changes as events for the caller. Each event comes with the `event:` line that precedes it.
     async fn encode(
         &mut self,
         batch: &ChangeBatch,

@@ -1,5 +1,8 @@
 //! The records of one topic for one caller. A stream keeps only its position: a slow reader falls behind, and gets the same records
 //! later from the log.
+//!
+//! The "tail" is the reader of a topic's newest records that all streams share. A stream that is behind the tail reads its
+//! "backlog" with a consumer of its own.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -21,11 +21,11 @@ use super::event::{EventFormat, RecordEvent};
 use super::position::StreamOffsets;
 use super::reader::EventSource;
 
-/// Bytes of events that a tail keeps beside those of its last read.
+/// The maximum size of the events that a tail keeps, in addition to those of its last read.
 const KEPT_BYTES_MAX: usize = 1 << 20;
-/// Most bytes that a reader fetches from a broker at a time. A larger batch comes alone.
+/// The maximum number of bytes that a reader fetches from a broker at a time. A larger batch is fetched on its own.
 pub(super) const FETCH_BYTES: usize = 256 << 10;
-/// The most streams that read older records with their own consumer at a time. The others wait.
+/// The maximum number of streams that read older records with their own consumer at the same time. The others wait.
 const OWN_READERS_MAX: usize = 64;
 /// A tail without streams ends after this time. Until then, a stream that reconnects finds its records.
 const UNUSED_MAX: Duration = Duration::from_secs(10);
@@ -52,7 +52,8 @@ struct TailEvents {
     /// The number of the first event. Numbers count all events of this tail.
     first: u64,
     bytes: usize,
-    /// Every record from these offsets on is in `events`, or will be. `None` until the reader has found the ends.
+    /// The first offset in each partition that the tail covers: every later record is in `events`, or will be. `None` until the
+    /// reader has found the end offsets.
     floors: Option<StreamOffsets>,
     end: Option<HttpError>,
 }
@@ -74,7 +75,7 @@ impl TopicTails {
         })
     }
 
-    /// The receiver wakes when the tail has changed.
+    /// Subscribes to the tail of a topic, and starts it if necessary. The receiver is notified whenever the tail changes.
     pub(super) fn join(
         self: &Arc<Self>,
         node: &Arc<StartedNode>,
@@ -102,8 +103,8 @@ impl TopicTails {
 }
 
 impl TopicTail {
-    /// The events from number `next` on, up to about `bytes_max`. With `None`, or if that event is gone, `covers` has to
-    /// say whether the stream has all records below the tail's.
+    /// Returns the events from number `next` on, up to about `bytes_max`. If `next` is `None` or that event has been dropped,
+    /// `covers` gets the tail's first offsets, and must say whether the stream already has all records before them.
     pub(super) fn read(
         &self,
         next: &mut Option<u64>,

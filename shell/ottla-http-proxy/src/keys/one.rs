@@ -1,4 +1,4 @@
-//! `GET /topics/T/keys/KEY`
+//! `GET /topics/T/keys/KEY`: returns the current record of one key in a compacted topic.
 
 use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderValue, IF_NONE_MATCH};
@@ -78,7 +78,8 @@ async fn encode(
     Ok(text)
 }
 
-/// The REST proxy stores a JSON key with its quotes, which is easy to overlook.
+/// Builds the error for a missing key. It checks whether the key exists in quotes, because the REST proxy stores a JSON key with
+/// its quotes, which is easy to overlook.
 fn not_found(keys: &KeyView, topic: &str, key: &[u8]) -> HttpError {
     let quoted = [b"\"", key, b"\""].concat();
     let hint = match keys.get(&quoted).next() {

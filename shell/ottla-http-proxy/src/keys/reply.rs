@@ -1,4 +1,4 @@
-//! The parts that the answers for one key and for a page share.
+//! Code that the responses for one key and for a page of keys share.
 
 use ottla_env::Env;
 use ottla_http::answer::{self, HttpResponse, JSON};
@@ -7,7 +7,8 @@ use ottla_http::error::HttpResult;
 
 use crate::events::{RecordEvent, base64url};
 
-/// Appends a record as JSON, with the URL that returns it. A key that lies in several partitions needs its partition there.
+/// Appends a record as JSON, with the URL that returns it. If the key exists in several partitions, that URL must name the
+/// partition.
 pub(super) fn write_record(
     out: &mut String,
     topic_url: &str,

@@ -17,7 +17,8 @@ const WORK_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct RequestEncoder<'a> {
     work: &'a HttpWork,
-    /// The bytes beyond those of the body. The defaults of a schema can make `{}` a megabyte.
+    /// The number of bytes by which encoding has made the records larger than the request body. The defaults of a schema can turn
+    /// `{}` into a megabyte.
     grown_bytes: usize,
     grown_bytes_max: usize,
     memory: HeldMemory,
@@ -25,7 +26,7 @@ pub(super) struct RequestEncoder<'a> {
 }
 
 impl<'a> RequestEncoder<'a> {
-    /// Keep it until the records are written.
+    /// Creates the encoder. Keep it until the records are written, because it holds their memory reservation.
     pub(super) fn new(call: &HttpCall, work: &'a HttpWork) -> HttpResult<RequestEncoder<'a>> {
         let node = call.node()?;
         let grown_bytes_max = request_body::bytes_max(node);
@@ -39,7 +40,8 @@ impl<'a> RequestEncoder<'a> {
         })
     }
 
-    /// Call it inside [`HttpWork::run`]. `wrong` makes the error for JSON that does not fit.
+    /// Encodes one key or value. Call it inside [`HttpWork::run`]. `wrong` builds the error for JSON that does not fit the format
+    /// or schema.
     pub(super) async fn encode(
         &mut self,
         (format, schema): (PayloadFormat, Option<&WriterSchema>),

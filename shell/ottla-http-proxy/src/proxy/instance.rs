@@ -1,5 +1,5 @@
-//! A consumer instance of version 2. It takes part in rebalances between its caller's requests too: otherwise an idle instance
-//! would hold up the others of its group.
+//! A consumer instance of the REST proxy's API v2. It takes part in rebalances between its caller's requests too, because otherwise
+//! an idle instance would delay the other members of its group.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use ottla_protocol::Str;
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 
-/// Most bytes that an instance fetches from a broker at a time. A larger batch comes alone.
+/// The maximum number of bytes that an instance fetches from a broker at a time. A larger batch is fetched on its own.
 pub(super) const FETCH_BYTES: i32 = 512 << 10;
 
 pub(super) struct ConsumerInstance {
@@ -70,10 +70,11 @@ impl InstanceState {
         InstanceState { client, options, consumer, source: RecordSource::Nothing }
     }
 
-    /// Leaves the group, with a last commit if commits are automatic. `next` is the source after that.
+    /// Leaves the group, with a last commit if commits are automatic. `next` is the subscription or assignment that the instance
+    /// has afterwards.
     pub(super) async fn leave(&mut self, next: RecordSource) -> HttpResult<()> {
         let fresh = Consumer::new(self.client.clone(), self.options.clone());
-        // Only the coordinator of KIP-848 follows a pattern.
+        // A pattern subscription needs the KIP-848 group protocol, in which the coordinator matches the pattern.
         let fresh = match next {
             RecordSource::Pattern(_) => {
                 fresh.with_protocol(GroupProtocol::Consumer { assignor: None })
@@ -131,7 +132,8 @@ impl InstanceState {
         }
     }
 
-    /// The wait begins once the consumer has joined its group, so that the first request finds records.
+    /// Polls for records. A first poll without waiting joins the group, so that `wait` is not used up by the join and the first
+    /// request finds records.
     pub(super) async fn poll(
         &mut self,
         reader: (&StartedNode, &WorkOwner),
@@ -146,7 +148,7 @@ impl InstanceState {
         reading::check_readable(&self.consumer).map(|()| Vec::new())
     }
 
-    /// The next poll returns these records again.
+    /// Seeks back, so that the next poll returns these records again.
     pub(super) fn put_back(&mut self, records: &[ConsumedRecord]) {
         let mut seen = BTreeSet::new();
         for record in records.iter().filter(|record| seen.insert((&record.topic, record.partition)))

@@ -14,11 +14,11 @@ use ottla_http::request_body;
 use ottla_http_records::topics::{self, FoundTopic};
 use ottla_protocol::Str;
 
-/// Most callers whose producers stay between their requests.
+/// The maximum number of callers whose producers are kept between their requests.
 const PRODUCERS_MAX: usize = 256;
 /// Time limit for a record, with all retries.
 const DELIVERY_MAX: Duration = Duration::from_secs(25);
-/// Most records that wait for their acknowledgements in one request. Each costs memory beside its bytes.
+/// The maximum number of records of one request that wait for their acknowledgements. Each costs memory in addition to its bytes.
 pub(super) const RECORDS_MAX: usize = 50_000;
 pub(super) const RECORD_OVERHEAD_BYTES: usize = 512;
 
@@ -82,7 +82,7 @@ impl TopicWriter {
         records: Vec<ProducerRecord>,
     ) -> Vec<Result<Delivered, Error>> {
         let (producer, client) = &*self.shared;
-        // Otherwise each record would wait for a topic that was deleted a moment ago.
+        // Check that the topic still exists. Otherwise each record would wait for a topic that was deleted a moment ago.
         if let Err(error) = client.topics(std::slice::from_ref(&self.topic.name), false).await {
             return vec![Err(error); records.len()];
         }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::instance::{self, ConsumerInstance, RecordSource};
 use super::producers::CallerProducers;
 
-/// Most consumer instances of a node. They also get no more than half of the memory for HTTP.
+/// The maximum number of consumer instances on a node. Together they also get no more than half of the memory for HTTP.
 const INSTANCES_MAX: usize = 1000;
 /// An instance without a request for this time leaves its group and ends.
 const INSTANCE_IDLE_MAX: Duration = Duration::from_secs(300);

@@ -1,4 +1,7 @@
 //! Acknowledges jobs (acquired records). The status is 200 only if the partition leaders have stored every acknowledgement.
+//!
+//! A "job" is a record of a share group. A request acquires jobs under a "lease" at the partition leader, and each job's id names
+//! its lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

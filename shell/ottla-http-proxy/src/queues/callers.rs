@@ -1,5 +1,8 @@
 //! Caches that make later queue requests cheaper than the first: connections, and what is known about groups and leaders. Losing
 //! them is harmless.
+//!
+//! A "queue" is a topic that is consumed through a share group, and a "job" is one of its records. A "line" is a set of connections
+//! to the brokers that act as one caller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +24,7 @@ use parking_lot::Mutex;
 /// Limits for idle connections that are kept for reuse.
 const SPARE_LINES_MAX: usize = 256;
 const SPARE_TIME_MAX: Duration = Duration::from_secs(30);
-/// Most pairs of group and topic that are known to have state.
+/// The maximum number of pairs of group and topic for which the node remembers that their share state is initialized.
 const STARTED_MAX: usize = 10_000;
 /// A leader that has not answered is skipped for this time.
 const AVOID_TIME: Duration = Duration::from_secs(10);
@@ -37,11 +40,11 @@ pub(super) type JobsPerResponse = Arc<std::sync::atomic::AtomicI32>;
 pub(super) type LacksSchema = Arc<std::sync::atomic::AtomicBool>;
 
 pub(crate) struct QueueCallers {
-    /// The newest last.
+    /// The idle connections, each with its caller and the time at which it was last used. The newest is last.
     spare: Mutex<Vec<(HttpCaller, LeaseLine<OsEnv>, MonoTime)>>,
-    /// By group, topic and number of partitions.
+    /// Whether the share state is initialized, by group, topic id and number of partitions.
     started: IdleTable<(Str, Uuid, i32), InitializedFlag>,
-    /// By group and topic.
+    /// The number of jobs that fit into a response, by group and topic.
     fitting: IdleTable<(Str, Str), JobsPerResponse>,
     lacking: IdleTable<(Str, Str), LacksSchema>,
     /// The time until which each unresponsive broker is skipped.
@@ -127,7 +130,7 @@ impl QueueCallers {
     }
 }
 
-/// Gives a new group a back-off and only committed records, unless it has such settings.
+/// Gives a new share group a retry back-off and the isolation level `read_committed`, unless it already has these settings.
 ///
 /// A worker seldom has the right to change settings. Without these two, its failed jobs would use up their deliveries at
 /// once, and it would run the jobs of aborted transactions. So the node sets them itself. The caller chooses no value,

@@ -14,15 +14,16 @@ use super::job_id::JobId;
 /// The output format, which is the same for all jobs of one response.
 pub(super) struct JobForm {
     pub(super) schemas: RecordSchemas,
-    /// `None` takes the first that fits: a schema, JSON, text.
+    /// The format that the client has asked for. With `None`, the first that fits is used: a schema, JSON, or text.
     pub(super) format: Option<PayloadFormat>,
     pub(super) delivery_limit: i32,
-    /// The registry's error for a key, and for a value. Each try may take seconds, so a request makes only one.
+    /// The first error of the schema registry for a key, and for a value. After an error the request does not ask again, because
+    /// each attempt may take seconds.
     pub(super) faults: [OnceLock<String>; 2],
     pub(super) lacks_schema: LacksSchema,
 }
 
-/// A larger value comes undecoded: no answer might ever have room for it.
+/// A value whose JSON is larger than this is returned undecoded, because it might never fit into a response.
 const DECODED_BYTES_MAX: usize = 16 << 20;
 
 impl JobForm {

@@ -1,4 +1,5 @@
-//! The id of one delivery of a job. It is no secret and grants nothing: the leader checks the caller's rights.
+//! The id of one delivery of a job, which is a record that was acquired from a share group. The id is no secret and grants nothing,
+//! because the leader checks the caller's permissions.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,7 +12,7 @@ pub(super) struct JobId {
     pub(super) partition: i32,
     pub(super) offset: i64,
     pub(super) delivery: i16,
-    /// The number of the lease that holds its lock.
+    /// The number of the lease under which the leader holds the record's acquisition lock.
     pub(super) lease: u32,
 }
 

@@ -1,5 +1,7 @@
 //! Handles a request for jobs (a "take"). The topic's leaders are asked one after the other, so that a request never acquires more
 //! records than it returns.
+//!
+//! A "job" is a record that is acquired from a share group. In one "round", each leader is asked once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,14 +42,15 @@ struct TakeBody {
 const JOBS_MAX: i32 = 1000;
 const WAIT_USUAL_MS: u64 = 20_000;
 const WAIT_MAX_MS: u64 = 60_000;
-/// Most bytes of batches for one answer. A larger batch comes alone.
+/// The maximum number of bytes that are fetched for one response. A larger batch is fetched on its own.
 const FETCH_BYTES: i32 = 4 << 20;
-/// An answer takes no further job once it has this size, or has taken this time.
+/// No further job is added to a response once it has this size, or has taken this time.
 const ANSWER_BYTES: usize = 16 << 20;
 const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// The leaders divide this wait between them. After each part of it, the node checks whether the caller is still connected.
+/// The total wait of one round, which is divided evenly between the leaders. After each leader's wait, the node checks whether the
+/// caller is still connected.
 const ROUND: Duration = Duration::from_millis(500);
-/// The time that a leader may take beyond its wait. It needs up to three seconds to load a queue.
+/// The time that a leader may take beyond its wait. It needs up to three seconds to load the state of a share partition.
 const TIME_LIMIT: Duration = Duration::from_secs(4);
 /// Pause after a round in which no leader has waited.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);
@@ -247,7 +250,7 @@ impl JobAcquisition<'_> {
         Ok((leaders, last_error))
     }
 
-    /// Jobs that cannot reach their caller are released at once.
+    /// Builds the response. Jobs that cannot be sent to the caller are released at once.
     async fn answer(
         &self,
         lease: &ShareLease,
@@ -268,7 +271,7 @@ impl JobAcquisition<'_> {
         written.map(|(_, answer)| answer)
     }
 
-    /// Returns the number of jobs that fit, and their answer.
+    /// Returns the number of jobs that fit into the response, and the response body.
     async fn write_jobs(
         &self,
         work: &HttpWork,

@@ -13,8 +13,8 @@ use super::{SchemaChoice, WriterSchema, WriterSchemas, parse};
 use crate::naming;
 
 impl WriterSchemas<'_> {
-    /// The name that the strategies RECORD_NAME and TOPIC_RECORD_NAME put into the subject. `named` tells the context
-    /// of an id.
+    /// Returns the record name that the strategies RECORD_NAME and TOPIC_RECORD_NAME put into the subject. A schema id is looked up
+    /// in the context of the subject `named`.
     pub async fn record_name(
         &mut self,
         named: &str,
@@ -40,8 +40,8 @@ impl WriterSchemas<'_> {
         Ok(self.record_names.entry(key).or_insert(name).clone())
     }
 
-    /// Consumers of a subject expect its schemas. So an id of another subject is rejected, unless `named` has no schemas, or the
-    /// other subject is named after the record type.
+    /// Finds the schema with this id for writing to the subject `named`. Consumers of a subject expect its schemas, so an id of
+    /// another subject is rejected, unless `named` has no schemas, or the other subject is named after the record type.
     pub(super) async fn with_id(&self, id: i32, named: &Subject) -> HttpResult<WriterSchema> {
         let any = self.any_with_id(id, named).await?;
         let registry = self.call.node()?.schemas()?;

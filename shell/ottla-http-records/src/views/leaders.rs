@@ -1,4 +1,8 @@
-//! Asks the leaders of a view's partitions for their offsets: when a fresh read waits, and at least once a second.
+//! Asks the leaders of a view's partitions for their offsets: whenever a fresh read waits, and at least once a second.
+//!
+//! A "view" is the node's in-memory table with the latest record of each key of a compacted topic. Its "load" is the first read of
+//! the topic from the beginning. A "fresh" read must see all writes that were acknowledged before it, while a "stale" read only
+//! needs the load to be complete. A "round" is one ListOffsets query for all partitions.
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering::SeqCst;
@@ -22,9 +26,9 @@ use super::registry::ViewRegistry;
 use super::topic_view::TopicView;
 use crate::topics;
 
-/// Why one load of a view does not go on.
+/// The reason why a view stops following its topic: it must be rebuilt from the beginning, or it must end.
 pub(super) enum Interruption {
-    /// The view may have records that the log lacks. The text says why.
+    /// The view must be rebuilt, because it may have records that the log no longer has. The text says why.
     Reload(String),
     End(HttpError),
 }
@@ -36,7 +40,7 @@ impl From<HttpError> for Interruption {
 }
 
 enum RoundFailure {
-    /// The next round may succeed.
+    /// A leader has not responded. The next round may succeed.
     Unanswered(String),
     Interrupted(Interruption),
 }
@@ -104,7 +108,8 @@ impl LeaderWatch<'_> {
                 self.check_truncation(index, end.leader_epoch).await?;
             }
         }
-        // The load ends at the last stable offsets, so that an open transaction does not keep stale reads waiting.
+        // In the first round, find the offsets up to which the view must read before it serves any request. These are the last
+        // stable offsets, so that an open transaction does not block requests that accept stale data.
         let mut load_ends = Vec::new();
         if known.is_empty() {
             load_ends = self.list(count, OffsetSpec::Latest, Isolation::ReadCommitted).await?;
@@ -227,7 +232,8 @@ impl LeaderWatch<'_> {
 }
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// Shorter than the wait of a request, so that its refusal can name the cause.
+/// The time limit for one round of ListOffsets. It is shorter than a request's wait for the view, so that the request's error can
+/// name the cause.
 const ROUND_MAX: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const UNANSWERED_MAX: Duration = Duration::from_secs(30);

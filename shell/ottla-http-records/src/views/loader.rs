@@ -1,4 +1,7 @@
-//! The task of a view: it reads the topic's committed records from the beginning, and then follows them.
+//! The task that fills a view, which is an in-memory table with the latest record of each key of a compacted topic. It reads the
+//! topic's committed records from the beginning (the "load"), and then applies new ones as they arrive.
+//!
+//! A "fresh" read is a request that must see all writes that were acknowledged before it.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -78,7 +81,7 @@ struct Loader<'a> {
     consumer: Consumer<OsEnv>,
     partitions: Vec<TopicPartition>,
     reserved_bytes: usize,
-    /// The time since which the next records cannot be read, or have got no memory.
+    /// The time since which the view has been unable to read its next records, or to get memory for them.
     blocked_since: Option<MonoTime>,
 }
 
@@ -121,7 +124,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Also returns when a fetch has brought only markers, because a fresh read may wait for the position after them.
+    /// Polls for records. It also returns if a fetch has brought only transaction markers, because a fresh read may be waiting for
+    /// the position after them.
     async fn poll(&mut self) -> Result<Vec<ConsumedRecord>, PollFault> {
         let deadline = self.node.env.now() + POLL_MAX;
         if !self.consumer.wait_for_batches(deadline).await.map_err(PollFault::Client)? {
@@ -167,7 +171,8 @@ impl Loader<'_> {
         for record in records {
             let &ConsumedRecord { partition, offset, timestamp, leader_epoch, .. } = record;
             let own = &mut state.progress.partitions[partition as usize];
-            // Within one log the epochs never fall. A log that was restored or migrated may have any, so the load itself is exempt.
+            // Leader epochs never fall within one log, so a lower epoch means that the log was replaced. The first read of the
+            // topic is exempt, because a restored or migrated log may have epochs in any order.
             if before.0 && leader_epoch < own.record_epoch {
                 return Err(Interruption::Reload(format!("partition {partition} has another log")));
             }
@@ -190,7 +195,7 @@ impl Loader<'_> {
                 self.consumer.end_offset(partition).unwrap_or(-1);
         }
         if state.progress.skipping_since().is_some_and(|since| self.is_past_tombstones(since)) {
-            // No request may see this state.
+            // The view may have missed a tombstone. Mark it as not loaded while the lock is held, so that no request sees its keys.
             state.progress = Default::default();
             return Err(Interruption::Reload(
                 "it has lagged for longer than delete.retention.ms".to_owned(),
@@ -215,7 +220,8 @@ impl Loader<'_> {
         lag > LAG_MIN && lag.as_millis() > retention().trim().parse().unwrap_or(0)
     }
 
-    /// Returns an error as a value if the memory budget for HTTP is used up by other requests at the moment.
+    /// Reserves the memory for the view's current size. Returns `Ok(Some(error))` if other requests are using up the memory budget
+    /// for HTTP at the moment, so that the caller can try again.
     fn reserve_memory(&mut self) -> Result<Option<HttpError>, Interruption> {
         let bytes = FETCH_BYTES + self.view.state.read().keys.memory_bytes();
         if bytes == self.reserved_bytes {
@@ -279,5 +285,6 @@ const POLL_MAX: Duration = Duration::from_millis(500);
 const FAULT_PAUSE: Duration = Duration::from_millis(100);
 const RELOAD_PAUSE: Duration = Duration::from_millis(200);
 const BLOCKED_MAX: Duration = Duration::from_secs(30);
-/// A view that keeps up is confirmed once a second. With a shorter `delete.retention.ms` it would be loaded again all the time.
+/// A view is rebuilt for lagging only if it lags longer than this, even with a shorter `delete.retention.ms`. A view that keeps up
+/// is confirmed only once a second, and would otherwise be rebuilt all the time.
 const LAG_MIN: Duration = Duration::from_secs(5);

@@ -1,4 +1,5 @@
-//! How far a view has read each partition, and which of the leaders' answers it has caught up with. It does no I/O.
+//! Tracks how far a view has read each partition, and which of the leaders' ListOffsets responses it has caught up with. It does no
+//! I/O. A "view" is an in-memory table with the latest record of each key of a compacted topic.
 //!
 //! A fresh read must see every write that was acknowledged before it. So it waits for a round of ListOffsets that begins after the
 //! request has arrived, and then until the view has read up to the high watermarks of that round. Rounds have numbers, and all
@@ -12,20 +13,20 @@ use ottla_env::MonoTime;
 pub(super) struct PartitionProgress {
     /// The next offset to read. It also passes markers, aborted records and the gaps that compaction has left.
     pub(super) position: i64,
-    /// The view is loaded once it has read up to here.
+    /// The view's first read of the partition is complete once `position` reaches this offset.
     pub(super) load_end: i64,
     pub(super) log_start_offset: i64,
     /// The view's records are known to be in the log of this epoch's leader.
     pub(super) leader_epoch: i32,
     /// The leader epoch of the last record, or -1.
     pub(super) record_epoch: i32,
-    /// The end of the last fetch with `read_committed`.
+    /// The partition's last stable offset according to the latest fetch, or -1 if it is unknown.
     pub(super) last_stable_offset: i64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ViewProgress {
-    /// By the partitions' numbers. It is empty until the leaders have answered for the first time.
+    /// The progress of each partition, by its index. It is empty until the leaders have responded for the first time.
     pub(super) partitions: Vec<PartitionProgress>,
     /// The rounds that the view has not caught up with, the oldest first.
     pending: VecDeque<Round>,
@@ -33,7 +34,7 @@ pub(super) struct ViewProgress {
     pub(super) completed_round: u64,
     /// The time at which the last completed round began.
     caught_up_at: Option<MonoTime>,
-    /// Whether the view has passed an offset without a record since then.
+    /// Whether the view has passed an offset without a record since `caught_up_at`. Compaction may have removed a tombstone there.
     has_skipped: bool,
 }
 
@@ -61,7 +62,8 @@ impl ViewProgress {
     }
 
     pub(super) fn add_round(&mut self, round: Round) {
-        // A later round also serves the requests of an earlier one. They only wait longer.
+        // The new round may replace the last pending one, because a later round also serves the requests of an earlier one. They
+        // only wait longer.
         let is_same = |last: &Round| last.high_watermarks == round.high_watermarks;
         if self.pending.len() == PENDING_MAX || self.pending.back().is_some_and(is_same) {
             self.pending.pop_back();

@@ -1,4 +1,5 @@
-//! The views of a node, and the memory that they share.
+//! The views of a node, and the memory limit that they share. A view is an in-memory table with the latest record of each key of a
+//! compacted topic. It is "loading" while it reads its topic for the first time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use parking_lot::Mutex;
 use super::topic_view::{TopicView, ViewHandle};
 use crate::topics::FoundTopic;
 
-/// The most bytes that a view fetches from a broker at a time. They count as its memory even while it has no key.
+/// The maximum number of bytes that a view fetches from a broker at a time. They count as its memory even while it has no key.
 pub(super) const FETCH_BYTES: usize = 256 << 10;
 
 pub(super) struct ViewRegistry {
-    /// `ottla.http.keys.bytes`, as far as HTTP's memory allows.
+    /// The memory limit for all views. It is `ottla.http.keys.bytes`, capped at three quarters of the memory for HTTP.
     limit_bytes: usize,
     is_limit_capped: bool,
     inner: Mutex<RegisteredViews>,
@@ -43,7 +44,7 @@ impl ViewRegistry {
         let http_bytes = node.memory.limit_bytes;
         let wanted = usize::try_from(node.gateway.config().ottla.http_keys_bytes);
         let wanted = wanted.unwrap_or(http_bytes / 2);
-        // The rest must remain for the requests that read the views.
+        // A quarter of the memory for HTTP must remain for the requests that read the views.
         let most = http_bytes / 4 * 3;
         ViewRegistry {
             limit_bytes: wanted.min(most),
@@ -52,7 +53,7 @@ impl ViewRegistry {
         }
     }
 
-    /// Also returns whether the view is new. Then the caller must start its task.
+    /// Returns the topic's view, and whether it was just created. If so, the caller must start the view's task.
     pub(super) fn join(
         &self,
         node: &StartedNode,
@@ -136,7 +137,7 @@ impl ViewRegistry {
         let mut inner = self.inner.lock();
         if inner.find(view).is_some() {
             inner.views.remove(&view.topic.id);
-            // A batch that is too large would end the next load in the same way.
+            // Remember this error for a while, because a batch that is too large would make a new view fail in the same way.
             if error.status == StatusCode::UNPROCESSABLE_ENTITY {
                 inner.refused.insert(view.topic.id, (error.clone(), now + REFUSAL_TIME));
             }
@@ -164,7 +165,7 @@ impl ViewRegistry {
 }
 
 impl RegisteredViews {
-    /// The topic may have a newer view already, so the id alone does not tell.
+    /// Finds the entry of exactly this view. The topic id alone is not enough, because the topic may already have a newer view.
     fn find(&mut self, view: &TopicView) -> Option<&mut RegisteredView> {
         self.views.get_mut(&view.topic.id).filter(|own| std::ptr::eq(&*own.view, view))
     }
@@ -183,7 +184,7 @@ fn evicted_error() -> HttpError {
     HttpError::new(503, "the view was evicted; try again")
 }
 
-/// Each view has a connection to each of its leaders.
+/// The maximum number of views on a node. There is a limit because each view has a connection to each of its leaders.
 const VIEWS_MAX: usize = 256;
 const UNUSED_MIN: Duration = Duration::from_secs(10);
 const IDLE_MAX: Duration = Duration::from_secs(300);

@@ -1,4 +1,8 @@
-//! The view of one topic, as its task and the requests share it.
+//! The view of one topic: an in-memory table with the latest record of each key. A background task fills it, and requests and event
+//! streams read it.
+//!
+//! A "load" reads the topic from its beginning. If the view may have become wrong, it is cleared and loaded again, and then gets a
+//! new "generation".
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -33,30 +37,30 @@ pub struct TopicView {
     pub(super) progressed: watch::Sender<()>,
     /// Wakes the streams after a change, and at least every few seconds.
     pub(super) changed: watch::Sender<()>,
-    /// The requests and streams that have a [`ViewHandle`].
+    /// The number of requests and streams that hold a [`ViewHandle`].
     users: AtomicUsize,
     used_at: Mutex<MonoTime>,
 }
 
 pub(super) struct ViewState {
     pub(super) keys: KeyView,
-    /// Names one load of the view. No other load in this process has the same number.
+    /// Identifies the current load, and so changes whenever the view is rebuilt. No other load in this process has the same number.
     pub(super) generation: u64,
     pub(super) progress: ViewProgress,
     /// Why the leaders do not answer, and why they cannot read the next records.
     pub(super) leader_fault: Option<String>,
     pub(super) read_fault: Option<String>,
     pub(super) memory: Option<HeldMemory>,
-    /// Once it is set, the view has no keys and never changes again.
+    /// The error with which the view has ended. Once it is set, the view has no keys and never changes again.
     pub(super) end: Option<HttpError>,
 }
 
 /// The state that a reader asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Freshness {
-    /// It has every write that was acknowledged before the request.
+    /// The view must have every write that was acknowledged before the request.
     Fresh,
-    /// The view is loaded, and may lag.
+    /// The view must have read the topic once, but may lag behind the latest writes.
     Stale,
 }
 
@@ -222,5 +226,5 @@ fn next_generation() -> u64 {
 }
 
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Freeing more keys than these would hold up a network thread.
+/// A view with more keys than this is freed off the network threads, because that would block them for too long.
 const QUICK_DROP_KEYS_MAX: usize = 10_000;

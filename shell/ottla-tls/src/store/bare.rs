@@ -4,7 +4,7 @@ use rustls::pki_types::CertificateDer;
 
 use crate::der;
 
-/// `None` if the bytes are something else.
+/// Reads the certificates of a DER file or a PKCS#7 bundle. `None` if the bytes are neither.
 pub(super) fn read(bytes: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     let mut certificates = Vec::new();
     for value in der::values(bytes)? {

@@ -67,7 +67,7 @@ impl<'a> SaltedPassword<'a> {
         Ok(SaltedPassword { password, salt: salt.content, rounds })
     }
 
-    /// RFC 7292, appendix B.
+    /// Decrypts a key with the PKCS#12 key derivation, which uses SHA-1 (RFC 7292, appendix B).
     fn sha1_with<C: KeyInit + BlockCipherDecrypt>(
         &self,
         key_bytes: usize,
@@ -81,7 +81,7 @@ impl<'a> SaltedPassword<'a> {
         unchained::<C>(&key, &derive(Pkcs12KeyType::Iv, 8)?, data)
     }
 
-    /// RFC 8018, section 6.1.
+    /// Decrypts a key with PBES1, using MD5 and DES (RFC 8018, section 6.1).
     fn md5_des(&self, data: &[u8]) -> Option<Vec<u8>> {
         let first = [self.password.as_bytes(), self.salt].concat();
         let derived = (0..self.rounds).fold(first, |last, _| Md5::digest(last).to_vec());

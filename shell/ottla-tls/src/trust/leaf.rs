@@ -20,7 +20,7 @@ const DNS_NAME: u8 = 0x82;
 pub(super) struct LeafCopy<'a> {
     pub(super) original: X509Certificate<'a>,
     pub(super) copy: CertificateDer<'static>,
-    /// The parts of both that a signature covers.
+    /// The signed part (`tbsCertificate`) of the original certificate. The next field has that of the copy.
     original_body: &'a [u8],
     copied_body: Vec<u8>,
 }

@@ -31,7 +31,7 @@ fn settings(words: &str) -> Result<TlsSettings, String> {
     TlsSettings::read(|key| value(words, key), |path| file(path))
 }
 
-/// The outcome on the server, which is the user or a refusal, and that on the client.
+/// Runs a TLS handshake. Returns the server's outcome, which is the user's name or an error, and the client's outcome.
 async fn meet(server: &str, client: &str, host: &str) -> (String, String) {
     let server = ServerTls::new(&settings(&format!("{NODE} {server}")).unwrap()).unwrap();
     let client = ClientTls::new(&settings(&format!("{TRUST} {client}")).unwrap()).unwrap();

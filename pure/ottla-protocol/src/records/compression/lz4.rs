@@ -27,7 +27,7 @@ const CONTENT_CHECKSUM: u8 = 0x04;
 const UNREADABLE: u8 = 0x03;
 /// Bit in a block's size: the block is not compressed.
 const STORED: u32 = 0x8000_0000;
-/// Bytes before a linked block that it may refer to.
+/// The number of earlier output bytes that a linked (not independent) block may refer to.
 const WINDOW: usize = 64 << 10;
 /// Highest compression ratio of a block.
 const RATIO_MAX: usize = 255;
@@ -111,7 +111,7 @@ pub(super) fn is_linked(frame: &[u8]) -> bool {
 /// The header of a frame.
 struct Lz4FrameHead {
     flags: u8,
-    /// Most bytes that a block can contain.
+    /// The maximum number of bytes that a block can contain.
     block_max: usize,
     /// Position of the first block.
     start: usize,

@@ -8,7 +8,7 @@ use crate::records::batch_error::BatchError;
 /// Largest window of a frame, as a power of two: the format's own limit for decoders, and also Kafka's.
 const WINDOW_LOG_MAX: u32 = 27;
 const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-/// Bit of a frame's flags: its window is its content.
+/// The bit in a frame's flags which says that the window is as large as the frame's whole content.
 const SINGLE_SEGMENT: u8 = 0x20;
 /// The output grows by at least this many bytes.
 const STEP_MIN: usize = 16 << 10;
@@ -20,7 +20,7 @@ pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, Batc
     zstd::bulk::compress(input, level).map_err(|_| BatchError::Corrupt(Compression::Zstd))
 }
 
-/// The state of the decoder, which is made for the first batch.
+/// The state of the zstd decoder. It is created when the first batch needs it.
 #[derive(Default)]
 pub(super) struct ZstdContext(Option<DCtx<'static>>);
 
@@ -71,6 +71,6 @@ impl ZstdContext {
 /// but consumers have smaller buffers and would fail.
 fn has_large_window(frame: &[u8]) -> bool {
     let Some([flags, window, ..]) = frame.strip_prefix(&MAGIC) else { return false };
-    // The upper five bits are the power of two, less ten. The lower three add eighths.
+    // The upper five bits of the window byte are the exponent of the window size, minus ten. The lower three bits add eighths.
     flags & SINGLE_SEGMENT == 0 && u32::from(*window) > (WINDOW_LOG_MAX - 10) << 3
 }

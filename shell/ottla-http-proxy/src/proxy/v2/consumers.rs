@@ -21,7 +21,7 @@ use super::media::V2;
 use crate::proxy::instance::{ConsumerInstance, FETCH_BYTES, InstanceState, RecordSource};
 use crate::proxy::state::ProxyState;
 
-/// Most records in one answer.
+/// The maximum number of records in one response.
 const RECORDS_MAX: usize = 10_000;
 const NAME_BYTES_MAX: usize = 255;
 const WAIT_DEFAULT_MS: u64 = 1000;
@@ -204,7 +204,8 @@ pub(super) async fn subscribe(state: Arc<ProxyState>, call: HttpCall) -> HttpRes
     let instance = state.instance(&call)?;
     let wanted = match call.json::<Posted<_>>()?.0 {
         SubscriptionBody { topics: Some(topics), topic_pattern: None } => {
-            // The group would only leave such a topic out, and the caller would wait for its records in vain.
+            // Check the permission here, because the group would silently skip a forbidden topic, and the caller would wait for its
+            // records in vain.
             topics.iter().try_for_each(|topic| {
                 call.require(AclOperation::Read, AclResourceType::Topic, topic)
             })?;

@@ -1,4 +1,4 @@
-//! The media types of version 2. They name the format of keys and values.
+//! The media types of the REST proxy's API v2. They name the format of keys and values.
 
 use ottla_http_records::payload::PayloadFormat;
 

@@ -1,4 +1,4 @@
-//! Brokers, topics and partitions.
+//! The routes of the REST proxy's API v2 that describe brokers, topics and partitions.
 
 use ottla_client::admin::Resource;
 use ottla_client::cluster::Partition;

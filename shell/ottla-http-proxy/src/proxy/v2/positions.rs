@@ -149,7 +149,8 @@ pub(super) async fn seek(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<H
     check_assigned(&mut turn, &named).await?;
     offsets.iter().try_for_each(|(partition, to)| turn.consumer.seek(partition, to.offset))?;
     times.iter().try_for_each(|(partition, time)| turn.consumer.seek_to(partition, *time))?;
-    // The first step finds the times. The second finds the end for a time that no record has reached.
+    // A seek to a timestamp needs two steps. The first looks up the offsets, and the second finds the end offset where no record is
+    // that late.
     for _step in 0..if times.is_empty() { 0 } else { 2 } {
         turn.keep_alive().await?;
     }

@@ -187,7 +187,8 @@ async fn schema_of(
                 return Err(HttpError::new(42205, text));
             }
             Err(error) if error.status.is_server_error() => return Err(error),
-            // A text with references does not parse alone.
+            // The schemas are equal, or the text cannot be parsed alone, for example because it has references. Use the id in both
+            // cases.
             _ => {}
         }
     }

@@ -22,7 +22,7 @@ use super::media;
 use crate::proxy::instance::InstanceState;
 use crate::proxy::state::ProxyState;
 
-/// Limits of the wait for records. A shorter one would end before the first fetch.
+/// The limits of the time that a request waits for records. A wait below the minimum would end before the first fetch returns.
 const WAIT_MIN: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// A response is complete when it reaches this size, or after this much time of work.
@@ -72,7 +72,8 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     Ok(answer::whole(media_type, memory.with(text)))
 }
 
-/// Puts back the records that are not in the answer, also after an error and if the request is dropped.
+/// The records of one poll. Those that do not get into the response are put back for the next poll, even after an error or if the
+/// request is cancelled.
 struct PolledRecords<'a> {
     instance: &'a mut InstanceState,
     records: &'a [ConsumedRecord],
@@ -85,7 +86,7 @@ impl Drop for PolledRecords<'_> {
     }
 }
 
-/// The answer, and the number of its records.
+/// Returns the response body, and the number of records in it.
 async fn write_all(
     (work, schemas): (&HttpWork, &RecordSchemas),
     (format, bytes_max): (PayloadFormat, u64),

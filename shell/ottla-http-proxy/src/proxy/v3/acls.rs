@@ -122,7 +122,8 @@ pub(super) async fn delete(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     )
 }
 
-/// The client's filter cannot name a pattern type without a name, or the reverse. So those two are applied here.
+/// Lists the ACLs that match the query. The pattern type and the resource name are filtered here, because the admin client's filter
+/// cannot have one of them without the other.
 async fn matching(cluster: &ClusterCall) -> HttpResult<Vec<AclBinding>> {
     let call = &cluster.call;
     let text = |name| call.queries(name).next().filter(|text| !text.is_empty());

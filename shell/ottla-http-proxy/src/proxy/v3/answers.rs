@@ -10,7 +10,7 @@ use ottla_protocol::records::{Compression, compress, decompress};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Waiting lines are compressed from this size on. The answers to one group of records are usually smaller.
+/// Waiting lines are compressed once they reach this size. The response lines for one group of records are usually smaller.
 const PLAIN_BYTES_MAX: usize = 2 * SHORT_BYTES_MAX;
 
 /// The response lines that the client has not read yet. One task adds lines, and another one sends them.
@@ -22,7 +22,7 @@ pub(super) struct WaitingAnswers {
 }
 
 struct WaitingLines {
-    /// The older lines, each piece with its plain size.
+    /// The older lines, as compressed chunks. Each chunk comes with its uncompressed size.
     packed: VecDeque<(Bytes, usize)>,
     packed_bytes: usize,
     plain: String,
@@ -96,7 +96,8 @@ impl WaitingAnswers {
         }
     }
 
-    /// A piece, with its plain size if it is compressed. Then whether the lines are complete.
+    /// Removes and returns the next chunk, with its uncompressed size if it is compressed. The flag says that no more lines will be
+    /// added.
     fn next_chunk(&self) -> (Option<(Bytes, Option<usize>)>, bool) {
         let mut lines = self.lines.lock();
         let piece = match lines.packed.pop_front() {

@@ -1,4 +1,4 @@
-//! Writes a list of records, each with an id. The answer lists those that were written, and those that were not.
+//! Writes a list of records, each with an id. The response lists the records that were written, and those that were not.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -170,7 +170,7 @@ pub(super) async fn alter(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     apply(&cluster, &changes(data)?, given(validate_only).unwrap_or(false)).await
 }
 
-/// Each topic is changed or refused by itself.
+/// Changes the settings of several topics. The change can succeed for some topics and fail for others.
 pub(super) async fn alter_topics(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     let Posted(TopicsChangesBody { data, validate_only }) = cluster.call.json()?;
     let validate_only = given(validate_only).unwrap_or(false);

@@ -25,7 +25,8 @@ pub(super) async fn list(cluster: ClusterCall) -> HttpResult<HttpResponse> {
         match described(&cluster, &one.group).await {
             // The group has ended since it was listed.
             Err(error) if error.status == StatusCode::NOT_FOUND => {}
-            // With DESCRIBE on the cluster, the list has all groups.
+            // With DESCRIBE on the cluster, the list also has groups that the caller may not describe. They are returned with fewer
+            // details.
             Err(error) if error.status == StatusCode::FORBIDDEN => {
                 let text =
                     "partition_assignor is empty where the caller may not DESCRIBE the group";
@@ -117,7 +118,7 @@ async fn typed(cluster: &ClusterCall, name: &Str) -> HttpResult<(&'static str, G
 struct TypedGroup {
     group: GroupDescription,
     kind: &'static str,
-    /// It has the protocol `consumer`, and members that still use `classic`.
+    /// The group uses the `consumer` protocol, but some of its members still use `classic`.
     is_mixed: bool,
 }
 
@@ -249,7 +250,7 @@ impl CommittedLag<'_> {
     }
 }
 
-/// The largest lag comes first.
+/// Returns the group's lag in each partition, with the largest lag first.
 async fn all_lags<'a>(
     cluster: &ClusterCall,
     GroupDescription { group, members, .. }: &'a GroupDescription,

@@ -41,7 +41,8 @@ impl ClusterCall {
         Ok(self.admin.describe_topic(&topics::of_path(&self.call)?.name).await?)
     }
 
-    /// The id of the broker in the path. A client would wait for an unknown one until its time is over.
+    /// Returns the broker id in the path, after checking that the broker exists. The admin client would retry an unknown broker
+    /// until it times out.
     pub(super) async fn broker(&self) -> HttpResult<i32> {
         let wanted = self.call.parameter("broker");
         let known = self.admin.client().metadata(Some(&[])).await?;
@@ -79,7 +80,7 @@ impl ClusterCall {
         json!({"related": format!("{}{path}", self.url)})
     }
 
-    /// The answer to a request for a list.
+    /// Builds the response to a request for a list.
     pub(super) fn list(
         &self,
         kind: &str,
@@ -112,7 +113,7 @@ impl ClusterCall {
         format!(r#"{{"kind":"{kind}List","metadata":{metadata},"data":["#)
     }
 
-    /// The answer to a request for the entry whose `field` has the value of `{parameter}` in the path.
+    /// Builds the response with the one entry whose `field` has the value of `{parameter}` in the path.
     pub(super) fn pick(
         &self,
         all: Vec<Value>,

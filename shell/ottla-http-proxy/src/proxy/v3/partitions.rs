@@ -1,4 +1,4 @@
-//! Partitions: their offsets, their replicas, and the moves of those.
+//! The routes of the REST proxy's API v3 for partitions: their offsets, their replicas and their reassignments.
 
 use ottla_client::admin::Reassignment;
 use ottla_client::cluster::{Partition, Topic};
@@ -63,7 +63,7 @@ pub(super) async fn of_broker(cluster: ClusterCall) -> HttpResult<HttpResponse> 
     cluster.long_list("KafkaReplica", usize::MAX, all).await
 }
 
-/// Those of the topic in the path, or of all topics.
+/// Lists the reassignments of the topic in the path, or of all topics.
 pub(super) async fn reassignments(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     let mut moves = cluster.admin.list_reassignments().await?;
     let topic = cluster.call.parameter("topic");

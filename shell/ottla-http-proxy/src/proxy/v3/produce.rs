@@ -49,7 +49,7 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
         let read = request_body::read(&node.env, &node.memory, headers, packed, usize::MAX);
         stream.splitter.push(&read.await?.0);
     }
-    // Before the response begins: a client that has sent `Expect: 100-continue` waits for this.
+    // Read from the body before the response begins, because a client that has sent `Expect: 100-continue` waits for that.
     stream.receive().await?;
     if stream.body.is_none() && stream.splitter.waiting_bytes() == 0 {
         return Err(HttpError::new(400, "the body is empty; send a JSON object for each record"));
@@ -57,7 +57,7 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     let answers = WaitingAnswers::new(node.memory.hold(0)?, request_body::bytes_max(&node));
     let (answers, (has_client, client_is_gone)) = (Arc::new(answers), oneshot::channel::<()>());
     let waiting = Arc::clone(&answers);
-    // A task of its own, because the connection does not poll a response that its client does not take.
+    // Use a separate task, because the connection does not poll a response that its client does not read.
     drop(node.env.spawn("http records", async move {
         tokio::select! {
             biased;

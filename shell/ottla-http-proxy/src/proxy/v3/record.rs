@@ -1,4 +1,5 @@
-//! The records of version 3, for streams and for batches. Each is written or refused by itself.
+//! Encodes and writes the records of the REST proxy's API v3, for streamed and for batch requests. Each record is written or
+//! rejected on its own.
 
 use bytes::Bytes;
 use ottla_client::ProducerRecord;
@@ -18,7 +19,7 @@ use crate::proxy::encoder::RequestEncoder;
 use crate::proxy::state::ProxyState;
 use crate::time_text;
 
-/// Most records that wait for their answers.
+/// The maximum number of records that wait for their acknowledgements at a time.
 pub(super) const RECORDS_MAX: usize = 1000;
 const HEADERS_MAX: usize = 10_000;
 /// Memory of a header beside its bytes.
@@ -26,7 +27,7 @@ const HEADER_OVERHEAD_BYTES: usize = 96;
 
 #[derive(Deserialize)]
 pub(super) struct StreamedRecord<'a> {
-    /// Only the entries of a batch have it.
+    /// The id that the client has given the record. Only the records of a batch request have one.
     #[serde(borrow)]
     pub(super) id: Option<&'a RawValue>,
     partition_id: Option<Unquoted<i32>>,
@@ -106,7 +107,7 @@ pub(super) fn schema() -> Value {
     }})
 }
 
-/// Writes the records in their order, and returns the answer to each. `bytes` is the size of their JSON.
+/// Writes the records in their order, and returns the response entry for each. `bytes` is the size of their JSON.
 pub(super) async fn write(
     (state, call): (&ProxyState, &HttpCall),
     posted: Vec<HttpResult<StreamedRecord<'_>>>,
@@ -159,7 +160,7 @@ struct RecordBuilder<'a> {
 }
 
 impl RecordBuilder<'_> {
-    /// The record, and the part of its answer that is known before it is sent.
+    /// Encodes a record. Also returns the part of its response entry that is known before it is sent.
     async fn prepare(&mut self, posted: StreamedRecord<'_>) -> HttpResult<(ProducerRecord, Value)> {
         let invalid_input = |fault: String| HttpError::new(400, fault);
         let timestamp = posted.timestamp.as_deref().map(time_text::read).transpose();
@@ -237,7 +238,7 @@ impl RecordBuilder<'_> {
             }
         };
         let topic = &self.topic.name;
-        // The text before the record's name.
+        // With the record name strategies, the subject is this prefix followed by the record's name.
         let prefix = match posted.subject_name_strategy.as_deref() {
             None | Some("TOPIC_NAME") => None,
             Some("RECORD_NAME") => Some(String::new()),
@@ -264,7 +265,8 @@ impl RecordBuilder<'_> {
             (None, None) => of_topic,
         };
         match self.schemas.find(&subject, format, choice).await {
-            // As in Confluent's proxy, the subject of the topic decides if there is one.
+            // If the request names neither a format nor a schema, the topic's subject is used if it exists, as in Confluent's
+            // proxy. A missing subject is then no error.
             Err(error) if error.status.as_u16() == 404 && format.is_none() && !names_schema => {
                 Ok(None)
             }
