@@ -10,7 +10,7 @@ const SHOWN_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct ShellCommand {
-    /// The command that feeds this one, with its pipe.
+    /// A shell command whose output is piped into this one, including the `|`.
     input: String,
     words: &'static str,
     arguments: Vec<String>,
@@ -60,7 +60,7 @@ impl ShellCommand {
         values.into_iter().fold(self, |command, value| command.option(name, value))
     }
 
-    /// Gives the command a file of the current folder as its standard input.
+    /// Pipes a file of the current directory into the command's standard input.
     pub fn reading_file(mut self, name: &str) -> ShellCommand {
         self.has_zero_byte |= name.contains('\0');
         let folder = if name.starts_with('-') { "./" } else { "" };

@@ -36,7 +36,8 @@ impl Display for DisplayName {
         }
         let mut previous = ' ';
         for (at, one) in self.0.char_indices().take(SHOWN_MAX) {
-            // A browser drops a space at an end, and shows several as one.
+            // A browser drops a space at the start or end of a text, and shows several spaces as one, so such spaces are written as
+            // escapes.
             let is_lost = one == ' ' && (previous == ' ' || at + 1 == self.0.len());
             let is_layout = matches!(one, '\u{200b}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}');
             match one {

@@ -9,14 +9,14 @@ use serde::Serialize;
 
 use crate::shown::DisplayBytes;
 
-/// Limits of the text in a row of the list, and on a record's own page.
+/// The maximum size of the text in a row of the record list, and on a record's own page.
 const LINE_BYTES_MAX: usize = 280;
 const WHOLE_BYTES_MAX: usize = 200_000;
 const DUMP_BYTES_MAX: usize = 16_000;
 const HEADER_BYTES_MAX: usize = 8000;
 /// The number of bytes that a row shows before a search hit.
 const LEAD_BYTES: usize = 32;
-/// Deeper JSON is not indented further.
+/// The maximum indentation level. JSON that is nested deeper is not indented further.
 const INDENT_MAX: usize = 24;
 
 /// The way in which a user wants bytes to be read.

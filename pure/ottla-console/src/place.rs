@@ -10,7 +10,7 @@ const LINKS: [&str; 3] = [" href=", " src=", " action="];
 pub struct RootPath(Option<String>);
 
 impl RootPath {
-    /// `path` is that of the request, and begins with `/console`.
+    /// Computes the relative path for a request's `path`, which must begin with `/console`.
     pub fn of(path: &str) -> RootPath {
         RootPath(Some(match path.strip_prefix(ROOT).map(|rest| rest.matches('/').count()) {
             None => "console/".to_owned(),

@@ -37,7 +37,7 @@ pub enum PlotUnit {
 #[derive(Debug, Serialize)]
 struct PlotLine {
     name: &'static str,
-    /// Milliseconds since 1970 and value, the oldest first.
+    /// The points of the line, oldest first. Each has a time in milliseconds since 1970 and a value.
     points: Vec<(i64, f64)>,
 }
 
@@ -93,7 +93,7 @@ impl TimePlot {
         }
     }
 
-    /// One point for each `step` of milliseconds: the mean of rates, and the peak of other values.
+    /// Reduces a line to one point for each `step` milliseconds, using the mean for rates and the maximum for other values.
     fn thinned(&self, line: &PlotLine, begin: i64, step: i64) -> Vec<(i64, f64)> {
         let shown = &line.points[line.points.partition_point(|(at, _)| *at < begin)..];
         let runs = shown.chunk_by(|one, next| one.0 / step == next.0 / step);
@@ -178,7 +178,7 @@ impl Display for Sparkline {
 
 impl HtmlSafe for Sparkline {}
 
-/// A bar that is filled to a share between 0 and 1. The number must stand beside it.
+/// A bar that is filled to a share between 0 and 1. It has no label, so the page must show the number beside it.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct ShareBar(pub f64);
 
@@ -197,7 +197,7 @@ impl HtmlSafe for ShareBar {}
 fn path_of(places: impl Iterator<Item = (f64, f64)>) -> String {
     let mut path = String::new();
     for (x, y) in places {
-        // The first point is also a line of no length, so that a lone point shows as a dot.
+        // The first point is also drawn as a line of zero length, so that a single point shows as a dot.
         let (verb, dot) = if path.is_empty() { ('M', "h0") } else { ('L', "") };
         let _memory_takes_all = write!(path, "{verb}{x:.1} {y:.1}{dot}");
     }

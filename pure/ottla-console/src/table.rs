@@ -21,7 +21,7 @@ pub struct TableQuery {
     lower_search: String,
     /// The key of a column, with a leading `-` for a descending order.
     sort: String,
-    /// Counted from 0.
+    /// The page number, counted from 0.
     page: usize,
     wants_all: bool,
 }

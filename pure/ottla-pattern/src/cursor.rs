@@ -7,7 +7,7 @@ pub trait PatternCursor {
     /// Skips `text` if it comes next.
     fn eat(&mut self, text: &str) -> bool;
 
-    /// Reads from `least` to `most` digits.
+    /// Reads a number of between `least` and `most` digits.
     fn number(&mut self, radix: u32, least: usize, most: usize) -> Option<u32>;
 }
 

@@ -10,7 +10,7 @@ use crate::cursor::{PatternCursor as _, by_number};
 
 /// Largest count of a repetition in RE2.
 const RE2_REPEATS_MAX: u32 = 1000;
-/// The limit of Unicode classes in one expression. Each takes up to milliseconds to compile, before any size limit applies.
+/// The maximum number of Unicode classes in one expression. Each can take milliseconds to compile, before any size limit applies.
 const WIDE_CLASSES_MAX: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -224,7 +224,7 @@ impl<'a> PatternReader<'a> {
         self.dialect == Dialect::Java
     }
 
-    /// The text before `end`. Skips both.
+    /// Returns the text before the next `end`, and skips both that text and `end`.
     fn until(&mut self, end: char) -> Option<&'a str> {
         let (text, rest) = self.rest.split_once(end)?;
         self.rest = rest;

@@ -6,7 +6,7 @@ use std::fmt;
 pub const ANY: i8 = 1;
 /// In a filter, the pattern type that matches every ACL which applies to the name (KIP-290).
 pub const MATCH: i8 = 2;
-/// As a literal name it stands for all resources of a type, as a host for all hosts.
+/// As a literal resource name, this stands for all resources of a type. As a host, it stands for all hosts.
 pub const WILDCARD: &str = "*";
 /// Stands for all principals.
 pub const ALL_USERS: &str = "User:*";

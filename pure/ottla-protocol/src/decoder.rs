@@ -31,7 +31,7 @@ pub struct RawTaggedField {
 pub struct Decoder {
     frame: Bytes,
     at: usize,
-    /// End of the readable bytes: that of the frame, or of the tagged field being read.
+    /// The end of the readable bytes, which is the end of the frame, or of the tagged field that is being read.
     end: usize,
     budget: usize,
     message: &'static str,
@@ -58,13 +58,13 @@ impl Decoder {
         Self { frame, at: 0, end, budget, message: "frame", version: 0 }
     }
 
-    /// Sets the message that later errors name.
+    /// Sets the message name and version that later errors report.
     pub fn enter(&mut self, message: &'static str, version: i16) {
         self.message = message;
         self.version = version;
     }
 
-    /// Sets the message that later errors name, and checks that the message has this version.
+    /// Sets the message name and version that later errors report, and checks that the message has this version.
     pub(crate) fn begin(
         &mut self,
         message: &'static str,

@@ -51,13 +51,13 @@ impl Encoder {
         Self { chunks: Vec::new(), chunks_len: 0, chunk_min, tail, message: "frame", version: 0 }
     }
 
-    /// Sets the message that later errors name.
+    /// Sets the message name and version that later errors report.
     pub fn enter(&mut self, message: &'static str, version: i16) {
         self.message = message;
         self.version = version;
     }
 
-    /// Sets the message that later errors name, and checks that the message has this version.
+    /// Sets the message name and version that later errors report, and checks that the message has this version.
     pub(crate) fn begin(
         &mut self,
         message: &'static str,

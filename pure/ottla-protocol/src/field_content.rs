@@ -111,7 +111,7 @@ impl FieldContent for Uuid {
     }
 }
 
-/// The type `text`.
+/// Encodes the type `text` of `schema/ottla.fields`.
 impl FieldContent for String {
     fn put(&self, out: &mut Encoder) {
         out.put_u32(self.len() as u32);
@@ -124,7 +124,7 @@ impl FieldContent for String {
     }
 }
 
-/// The type `string`: Kafka's compact string.
+/// Encodes the type `string` of `schema/ottla.fields`, which is Kafka's compact string.
 impl FieldContent for Str {
     fn put(&self, out: &mut Encoder) {
         out.put_unsigned_varint(self.len() as u32 + 1);
@@ -156,7 +156,7 @@ impl<T: FieldContent + Copy + Default, const N: usize> FieldContent for [T; N] {
     }
 }
 
-/// Entries up to the end of the field.
+/// A list has no count: its entries continue to the end of the tagged field.
 impl<T: FieldContent> FieldContent for Vec<T> {
     fn put(&self, out: &mut Encoder) {
         put_all(self, out);

@@ -10,7 +10,7 @@ use crate::private_fields::{JobStamp, QueueCounts};
 macro_rules! json_field {
     ($report:ident in $field:ident) => {
         impl $report {
-            /// The field of a request that asks for the report.
+            /// Returns the tagged field with which a request asks for the report.
             pub fn question() -> $crate::RawTaggedField {
                 $crate::private_fields::$field::question()
             }

@@ -31,8 +31,8 @@ impl Str {
         Self { bytes: Bytes::copy_from_slice(text.as_bytes()) }
     }
 
-    /// Wraps `bytes` without copying them. Invalid UTF-8 becomes U+FFFD, as in Kafka: a client with a wrong encoding
-    /// then gets an answer instead of a closed connection.
+    /// Wraps `bytes` without copying them. Invalid UTF-8 becomes U+FFFD, as in Kafka, so that a client with a wrong encoding gets a
+    /// response instead of a closed connection.
     pub fn from_utf8_lossy(bytes: Bytes) -> Self {
         match std::str::from_utf8(&bytes) {
             Ok(_) => Self { bytes },

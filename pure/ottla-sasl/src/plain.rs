@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn nobody_acts_for_another_user() {
-        // Some clients repeat the user's name.
+        // Some clients send the user's name as the authorization id too.
         assert!(PlainLogin::parse(b"ann\0ann\0secret").is_ok());
         assert_eq!(
             PlainLogin::parse(b"admin\0ann\0secret").err(),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The language of a schema.
+/// The language in which a schema is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SchemaFormat {
     Avro,
@@ -40,8 +40,7 @@ pub enum JsonStyle {
     /// Avro's JSON encoding, which the REST proxy speaks: `{"string":"a"}` in a union, and one character for each byte.
     /// Protobuf's JSON mapping.
     Standard,
-    /// For people and `jq`: an optional value stands bare, a decimal is `"12.30"`, a date is `"2026-12-13"`,
-    /// and bytes are base64.
-    /// Protobuf's fields keep the names of the schema.
+    /// A simpler style for people and `jq`: an optional value has no union label, a decimal is `"12.30"`, a date is `"2026-12-13"`,
+    /// and bytes are base64. Protobuf's fields keep their names from the schema.
     Plain,
 }

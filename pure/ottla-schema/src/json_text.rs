@@ -152,7 +152,7 @@ pub(crate) fn comment_length(text: &[u8]) -> Option<usize> {
     }
 }
 
-/// Follows the parser through the text to pick up the digits of each number, which the parser would round.
+/// Scans the text alongside the JSON parser to get the exact digits of each number, which the parser would round.
 struct Literals<'a> {
     rest: &'a str,
 }

@@ -16,7 +16,7 @@ pub enum CompatibilityLevel {
     /// The latest version reads data of the new schema.
     Forward,
     ForwardTransitive,
-    /// Both directions.
+    /// The new schema and the latest version can each read the other's data.
     Full,
     FullTransitive,
 }

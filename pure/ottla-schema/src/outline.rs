@@ -15,7 +15,7 @@ pub enum FieldKind {
     /// A number that may have a fraction.
     Number,
     Date,
-    /// A date and a time without a zone.
+    /// A date and a time of day without a time zone.
     LocalInstant,
     Instant,
     /// An object or an array.

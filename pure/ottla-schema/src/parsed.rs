@@ -197,7 +197,7 @@ impl ParsedSchema {
         text + "\n"
     }
 
-    /// The path of a Protobuf message, by its name with or without the package.
+    /// Finds the message path (Confluent's message indexes) of a Protobuf message by its name, with or without the package.
     pub fn path_of_message(&self, name: &str) -> Option<Vec<i32>> {
         if let SchemaModel::Protobuf(schema) = &self.model { schema.path_of(name) } else { None }
     }

@@ -10,7 +10,7 @@ use crate::outline::{EmptyField, FieldKind, FieldOutline};
 pub struct TypeTree {
     pub types: Vec<ValueType>,
     pub root: usize,
-    /// Avro writes a value for each field. Protobuf may leave any field out.
+    /// Whether a record must have a value for each field. That is true in Avro, while Protobuf may leave any field out.
     pub has_required_fields: bool,
 }
 
@@ -53,7 +53,8 @@ pub enum ValueType {
 pub struct RecordType {
     /// The name and the type of each field, in the order of the schema.
     pub fields: Vec<(String, usize)>,
-    /// The type for each name that JSON may use. A field of Protobuf has two.
+    /// The index of the field's type for each name that JSON may use. A Protobuf field has two names: its declared name and its
+    /// JSON name.
     pub by_name: BTreeMap<String, usize>,
 }
 

@@ -34,7 +34,7 @@ pub enum QuotedType {
     Decimal,
     /// A decimal in [`JsonStyle::Standard`], which has a character for each of its bytes.
     DecimalBytes,
-    /// NaN or an infinity.
+    /// A floating-point NaN or infinity, which JSON cannot write as a number.
     Double,
     /// A date, or a date with a time.
     Time,

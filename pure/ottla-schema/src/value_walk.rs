@@ -23,7 +23,7 @@ pub enum ValueStep<'a> {
     EndObject,
     BeginList,
     EndList,
-    /// The next value is a branch of a union, and is not null. An optional union has no other such branch.
+    /// The next value is a non-null branch of a union. A union is "optional" if it has no other non-null branch.
     BeginBranch {
         label: &'a str,
         is_optional: bool,

@@ -153,7 +153,8 @@ impl ExportColumns {
         &self.unseen_fields
     }
 
-    /// Ends the first pass. The key comes before the value and the headers, each with its fields in the order of the records.
+    /// Ends the first pass and sorts the columns: the key, then the value, then the headers. The fields of each keep the order in
+    /// which the records had them.
     pub fn sort(&mut self) {
         let rank = |name: &String| {
             ["key", "value", "headers"].iter().position(|part| name.starts_with(part))
@@ -308,7 +309,7 @@ type CellVisitor<'a> = &'a mut dyn FnMut(&str, CellSource<'_>);
 fn visit(record: &RecordView<'_>, with_objects: bool, each: CellVisitor<'_>) {
     visit_part("key", record.key, with_objects, each);
     visit_part("value", record.value, with_objects, each);
-    // A name may repeat. Its values then share a cell, as a list.
+    // A header name may repeat in a record. Its values then share one cell, as a list.
     let mut headers = BTreeMap::<String, Vec<Option<String>>>::new();
     for (name, value) in record.headers {
         let bytes = value.unwrap_or_default();
@@ -382,7 +383,8 @@ fn visit_json(
 
 /// `a.b` is the field `b` of `a`, and `a["b.c"]` its field `b.c`.
 fn push_name(path: &mut String, name: &str) {
-    // The loader trims the names of a header, and removes the apostrophes that escape formulas.
+    // Such a name is written in brackets and quotes, because the loader splits column names at dots and brackets, trims them, and
+    // removes the apostrophes that escape formulas.
     if name.is_empty()
         || name.contains(['.', '['])
         || name.trim_end() != name

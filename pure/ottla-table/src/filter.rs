@@ -67,7 +67,7 @@ impl fmt::Debug for RecordFilter {
 }
 
 impl RecordFilter {
-    /// Whether the filter reads the key and the value, which then need their schemas.
+    /// Whether the filter reads the key, and whether it reads the value. A part that it reads must be decoded with its schema.
     pub fn reads(&self) -> [bool; 2] {
         self.0.plan.reads_parts
     }

@@ -133,7 +133,7 @@ pub(crate) struct StringTracker {
 }
 
 impl StringTracker {
-    /// Whether the byte belongs to a string, with its quotes.
+    /// Advances by one byte, and returns whether that byte belongs to a string. The quotes count as part of the string.
     pub(crate) fn takes(&mut self, byte: u8) -> bool {
         let was_inside = self.is_inside;
         match byte {

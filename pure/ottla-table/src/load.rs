@@ -36,7 +36,7 @@ pub struct TableLoader {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadedRow {
-    /// The row as a spreadsheet counts it, or the position of the document, from 1.
+    /// The row's number as a spreadsheet shows it, or the document's position in the file, counted from 1.
     pub number: u64,
     /// JSON if the key has a schema, otherwise the text of the field.
     pub key: Option<Vec<u8>>,
@@ -72,7 +72,7 @@ struct PendingText {
     text: String,
     start: usize,
     has_ended: bool,
-    /// The reason why no more text follows.
+    /// The error that has ended the input, such as bytes that are not valid text.
     fault: Option<String>,
 }
 

@@ -72,7 +72,8 @@ impl ChangeCursor {
         if view.forgotten_through > self.deletions_through {
             return Err(CursorExpired);
         }
-        // A scan visits all keys. It begins only after so many entries that this cost is a small multiple of sending them.
+        // A scan visits all keys, so it is expensive. It begins only after the lagging reader has taken so many entries that the
+        // scan costs a small multiple of sending those.
         if self.scan.is_none() && self.taken_while_lagging > (view.len() / 64).max(LAG_MIN) {
             self.scan = Some(KeyScan { through: view.last_change(), after: None });
         }
@@ -91,7 +92,7 @@ impl ChangeCursor {
         Ok(is_current)
     }
 
-    /// With `scan_end`, it reads only the deletions up to that change.
+    /// Reads entries in the order of their changes. With `scan_end`, it reads only the deletions up to that change.
     fn read_changelog(
         &mut self,
         view: &KeyView,

@@ -111,7 +111,7 @@ impl Entry {
     }
 }
 
-/// Kafka's format gives each part of a record a length of 31 bits.
+/// Returns the length of a part of a record. It fits into 32 bits, because Kafka's format limits lengths to 31 bits.
 fn length(part: &[u8]) -> u32 {
     part.len() as u32
 }

@@ -1,4 +1,4 @@
-//! The last plan of the active controller's balancer.
+//! The console's page that shows the last plan of the active controller's partition balancer.
 
 use std::sync::Arc;
 

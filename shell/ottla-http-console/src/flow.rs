@@ -1,4 +1,4 @@
-//! The graph of producers, topics and groups.
+//! The console's page that shows the traffic from producers to topics to groups as a graph.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The list of groups, and one group.
+//! The console's pages for the list of groups, and for one group.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;

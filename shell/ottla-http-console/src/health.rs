@@ -1,4 +1,5 @@
-//! The health of the cluster in one sentence, from this node's metadata and the latest [`ClusterStats`]. It sends no requests.
+//! Summarizes the health of the cluster in one sentence, from this node's metadata and the latest [`ClusterStats`]. It sends no
+//! requests.
 
 use ottla_client::admin::health;
 use ottla_client::backup_call::BACKUP_NOTE;

@@ -84,7 +84,7 @@ impl TopicLeaders {
         led
     }
 
-    /// The offsets at a time, for the partitions that answer. An offset is -1 if no record is that late.
+    /// Looks up the offset for a timestamp in each partition whose leader responds. An offset is -1 if no record is that late.
     pub(super) async fn offsets(&self, partitions: &[i32], timestamp: i64) -> TopicPosition {
         let ask = async |(leader, led): (i32, Vec<i32>)| {
             let asked = led.into_iter().map(|partition_index| ListOffsetsPartition {

@@ -44,7 +44,7 @@ const LANE: Lane = Lane(2);
 /// The statistics of the whole cluster at one moment, not yet filtered by any user's permissions.
 #[derive(Default)]
 pub(crate) struct ClusterStats {
-    /// 0 if nothing has been measured yet.
+    /// The time of the measurement in milliseconds since 1970, or 0 if nothing has been measured yet.
     pub(crate) at_ms: i64,
     fresh_until: MonoTime,
     pub(crate) groups: BTreeMap<Str, GroupBacklog>,

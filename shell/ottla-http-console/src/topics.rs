@@ -44,7 +44,7 @@ pub(super) fn routes() -> Vec<HttpRoute> {
 struct SortedTopic<'a> {
     topic: &'a TopicImage,
     activity: Option<&'a TopicActivity>,
-    /// The groups that read it, and their worst lag.
+    /// The number of groups that read the topic, and their worst lag.
     readers: (usize, Option<i64>),
 }
 

@@ -16,7 +16,7 @@ use ottla_protocol::acl::AclOperation::Describe;
 use super::frame;
 use super::watched::{MeasureLoop, WatchedMeasurement, gaps};
 
-/// The page covers the time from the first of this many readings to the last.
+/// The maximum number of counter readings that are kept. The page covers the time from the first of them to the last.
 const READINGS_MAX: usize = 6;
 
 struct WaitsMeasurement(VecDeque<Arc<ClusterWaits>>);

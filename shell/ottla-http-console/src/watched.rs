@@ -106,7 +106,7 @@ impl<T: WatchedMeasurement> MeasureLoop<T> {
         loop {
             let began = env.now();
             let taken = T::take(&admin, last.as_deref()).await.map(Arc::new);
-            // A rate needs two measurements, so the second comes early.
+            // A rate needs two measurements, so the pause before the second one is shorter.
             let least = if last.is_none() { T::PAUSE / 3 } else { T::PAUSE };
             last = taken.clone().ok().or(last);
             drop(self.latest.send_replace(Some(taken)));

@@ -20,7 +20,8 @@ mod v3;
 
 pub(crate) use state::ProxyState;
 
-/// Largest body without records. Its JSON becomes values, which can take twenty times its size.
+/// The maximum size of a request body that has no records. Such a body is parsed into JSON values, which can take twenty times its
+/// size.
 const SETTINGS_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn routes(state: &Arc<ProxyState>) -> Vec<HttpRoute> {

@@ -1,4 +1,5 @@
-//! The schemas of records, from the registry.
+//! Finds schemas in the registry: those that stored records name, for decoding, and those that a produce request names, for
+//! encoding.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub struct RecordSchemas {
 }
 
 impl RecordSchemas {
-    /// It finds the schemas that every reader of a record's topic may see.
+    /// Creates a finder for the schemas that every reader of a record's topic may see.
     pub fn of(node: &StartedNode) -> HttpResult<RecordSchemas> {
         Ok(RecordSchemas {
             finder: SchemaFinder::new(node)?,
@@ -176,7 +177,7 @@ fn version_in_any_context(
     })
 }
 
-/// A schema of a request, which has no references.
+/// Parses a schema text from a request. Such a schema has no references.
 pub async fn parse(call: &HttpCall, format: SchemaFormat, text: &str) -> HttpResult<ParsedSchema> {
     let registry = call.node()?.schemas()?;
     let _place = registry.place_of(format!("{:?}", call.caller)).await?;

@@ -12,7 +12,7 @@ const NAMED_MAX: usize = 8;
 const NAME_CHARS_MAX: usize = 64;
 /// Fields of a response that tools send back along with a schema.
 const ECHOED: [&str; 5] = ["subject", "guid", "ts", "deleted", "maxId"];
-/// Confluent's fields and parameters for tags inside the text of a schema.
+/// Confluent's fields and parameters for tags inside a schema's text, which Ottla does not support.
 const OF_TAGS: [&str; 5] =
     ["schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags", "schemaTags", "findTags"];
 

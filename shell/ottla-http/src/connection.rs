@@ -25,7 +25,8 @@ use crate::peer::HttpPeer;
 use crate::slots::ConnectionSlot;
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// Time limit for the next request. Longer than that of most proxies, so that they close first.
+/// The time for which an idle connection waits for its next request. It is longer than that of most proxies, so that they close
+/// first.
 const IDLE_MAX: Duration = Duration::from_secs(75);
 /// Time limit for a client to read more of a response. The limit for a metrics page is shorter, because a thread waits for it.
 const STALL_MAX: Duration = Duration::from_secs(60);

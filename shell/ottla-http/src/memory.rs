@@ -8,8 +8,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::{HttpError, HttpResult};
 
-/// A record scan of the console reserves this much when it starts. Any larger response, batch, record or text is accounted for
-/// separately.
+/// The memory that a record scan of the console reserves when it starts. Any larger response, batch, record or text is accounted
+/// for separately.
 pub const USUAL_BYTES_MAX: usize = 2 << 20;
 
 /// HTTP's part of `ottla.memory.budget`.

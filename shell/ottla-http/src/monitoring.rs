@@ -98,7 +98,7 @@ async fn root(call: HttpCall, has_console: bool) -> HttpResult<HttpResponse> {
     }
     let is_broker = call.started.as_ref().is_some_and(|node| node.gateway.config().is_broker());
     let mut response = line(PATHS)?;
-    // Load balancers accept HTML too, but they ask for no language.
+    // Redirect only a browser. Load balancers accept HTML too, but they send no `Accept-Language`.
     if has_console
         && is_broker
         && call.header(ACCEPT_LANGUAGE).is_some()
@@ -137,7 +137,8 @@ async fn ready(call: HttpCall) -> HttpResult<HttpResponse> {
         Some("false") | None => {}
         Some(_) => return Err(HttpError::new(400, "the parameter is synced=true|false")),
     }
-    // The node stays ready: it still serves its other partitions, and the command that recovers the lost ones.
+    // A node with failed disks stays ready, because it still serves its other partitions, and the command that recovers the lost
+    // ones.
     line(&monitor.lost_disks().map_or("ready".to_owned(), |lost| format!("ready, but {lost}")))
 }
 

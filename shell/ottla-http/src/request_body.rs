@@ -18,7 +18,7 @@ use crate::memory::{HeldMemory, HttpMemory};
 use crate::started::StartedNode;
 use crate::work::{self, SHORT_BYTES_MAX};
 
-/// Largest body, also after gzip is undone. A small memory budget lowers it.
+/// The maximum size of a request body, also after gzip decompression. A small memory budget lowers it.
 const BODY_BYTES_MAX: usize = 32 << 20;
 /// A body's size is multiplied by this in the memory accounting, because it is in memory as text, as parsed values and as records.
 pub const BODY_COPIES: usize = 3;

@@ -20,7 +20,7 @@ pub struct HttpRoute {
     pub summary: &'static str,
     /// Name, JSON type and description of each parameter of the query.
     pub query: &'static [(&'static str, &'static str, &'static str)],
-    /// Other parameters than those of `query` get a refusal or a warning.
+    /// Whether query parameters that are not listed in `query` cause an error or a warning.
     pub checks_query: bool,
     /// The media types of the body, and its JSON Schema.
     pub takes: Option<(&'static [&'static str], BodySchema)>,
@@ -28,9 +28,9 @@ pub struct HttpRoute {
     pub takes_stream: bool,
     /// A limit for the body, if the route has a lower one than the node.
     pub body_bytes_max: usize,
-    /// Status and media type of a success.
+    /// The status and the media type of a successful response.
     pub answers: (u16, &'static str),
-    /// Further media types of a success.
+    /// Further media types that a successful response may have.
     pub other_answers: &'static [&'static str],
     /// Turns a server error into a "retry" response, for a client that accepts only the success media type and would give up at an
     /// error status.
@@ -51,12 +51,13 @@ pub enum RouteRight {
     /// No permission is needed, unless `ottla.http.metrics.login.enable` is set. Then the user must be allowed to describe the
     /// cluster.
     Metrics,
-    /// The resources are not in the path, so the brokers or the handler check them. The text names the rights.
+    /// The resources are not named in the path, so the brokers or the handler check the permissions. The text describes them for
+    /// the OpenAPI document.
     Each(&'static str),
     Cluster(AclOperation),
-    /// This operation on the `{topic}` in the path.
+    /// The caller needs this operation on the topic that `{topic}` names in the path.
     Topic(AclOperation),
-    /// This operation on the `{group}` in the path.
+    /// The caller needs this operation on the group that `{group}` names in the path.
     Group(AclOperation),
 }
 

@@ -1,4 +1,4 @@
-//! Writes pages of metrics on threads of their own, so that the network threads only pass the pieces on.
+//! Renders the Prometheus metrics pages on dedicated threads, so that the network threads only pass the chunks on.
 
 use std::io::Write as _;
 use std::sync::Arc;

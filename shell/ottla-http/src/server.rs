@@ -176,7 +176,7 @@ fn url_of(wanted: &HttpAddress, bound: SocketAddr) -> String {
     }
 }
 
-/// A name may have addresses of a family that this machine lacks, so IPv4 is preferred.
+/// Resolves a host name. It prefers IPv4, because a name may have addresses of a family that this machine lacks.
 pub(crate) async fn resolve(env: &OsEnv, host: &str, port: u16) -> io::Result<SocketAddr> {
     let found = env.resolve(host, port).await?.into_iter().min_by_key(SocketAddr::is_ipv6);
     found.ok_or(io::ErrorKind::AddrNotAvailable.into())

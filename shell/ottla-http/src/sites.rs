@@ -101,7 +101,8 @@ impl SiteRules {
         };
         let mut granted = HeaderMap::new();
         let Some(origin) = text("origin") else {
-            // Images, scripts and frames come without an origin.
+            // A request without `Origin` may still come from another site, because browsers send none for images, scripts and
+            // frames.
             let is_foreign = matches!(text("sec-fetch-site"), Some("cross-site" | "same-site"));
             let is_link = target.may_navigate && text("sec-fetch-dest") == Some("document");
             return if is_foreign && !is_link { Err(refused("another site")) } else { Ok(granted) };

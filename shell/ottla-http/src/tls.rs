@@ -1,4 +1,4 @@
-//! The certificate of the addresses with `https://`. Changed files and settings apply to new connections.
+//! The certificate of the HTTP listeners whose address begins with `https://`. Changed files and settings apply to new connections.
 
 use std::sync::Arc;
 

@@ -56,7 +56,7 @@ fn of_alert(alert: AlertDescription) -> Option<&'static str> {
     }
 }
 
-/// Completes "the certificate ...".
+/// Describes a certificate error, in words that complete the sentence "the certificate ...".
 pub(crate) fn of_certificate(fault: &CertificateError) -> String {
     use CertificateError as Fault;
     let text = match fault {

@@ -77,7 +77,7 @@ fn secret_number<'a>(key: &'a PrivateKeyDer<'_>) -> Option<(NamedCurve, &'a [u8]
     let curves = [NamedCurve::P256, NamedCurve::P384, NamedCurve::P521];
     let curve = curves.into_iter().find(|curve| curve.id().ends_with(name.whole))?;
     let secret = inner.get(1)?.content;
-    // Some tools add the sign byte of Java's `BigInteger`.
+    // Strip the leading zero that some tools add as the sign byte of Java's `BigInteger`.
     Some((curve, secret.strip_prefix(&[0]).unwrap_or(secret)))
 }
 

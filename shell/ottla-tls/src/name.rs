@@ -70,7 +70,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     Some(format!("{}=#{hex}", keyword.unwrap_or(&oid)))
 }
 
-/// An object identifier as numbers with dots. The first encoded number holds two (X.690, 8.19).
+/// Formats an object identifier as numbers with dots. Its first encoded number stands for the first two (X.690, 8.19).
 fn dotted(bytes: &[u8]) -> Option<String> {
     let mut numbers = Vec::new();
     for digits in bytes.split_inclusive(|byte| byte & 0x80 == 0) {
@@ -86,7 +86,8 @@ fn dotted(bytes: &[u8]) -> Option<String> {
     Some(numbers.join("."))
 }
 
-/// `None` for other types, and for invalid text: replacement characters would give two subjects the same name.
+/// Decodes an ASN.1 string. `None` for other types, and for invalid text, because replacement characters could give two subjects
+/// the same name.
 fn text(value: &Any<'_>) -> Option<String> {
     match value.tag() {
         _ if value.class() != Class::Universal => None,

@@ -49,7 +49,7 @@ fn provider() -> CryptoProvider {
     }
 }
 
-/// Those of `known` that a key lists. An empty list means all.
+/// Returns those of the `known` versions or cipher suites that a setting lists. An empty list means all of them.
 fn choose<T: Copy>(
     settings: &TlsSettings,
     key: &str,

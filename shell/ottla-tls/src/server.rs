@@ -51,7 +51,7 @@ impl ServerTls {
             .map_err(|error| error.to_string())?
             .with_client_cert_verifier(verifier(settings)?)
             .with_cert_resolver(Arc::new(identities));
-        // A resumed session would skip the check of the client's certificate.
+        // Turn off session resumption, because a resumed session would skip the check of the client's certificate.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         let rules =

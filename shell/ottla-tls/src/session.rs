@@ -20,7 +20,7 @@ thread_local! {
 /// Encrypts and decrypts the bytes of one connection.
 pub struct TlsSession {
     connection: ServerConnection,
-    /// Bytes of the caller that are encrypted, and not yet reported as sent.
+    /// The number of the caller's bytes that have been encrypted, but not yet reported as sent.
     encrypted: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The moves of the balancer, each with its reason.
+//! The console's page for the partition balancer: the replica moves that it plans, each with its reason.
 
 use askama::Template;
 use serde::Serialize;
@@ -15,7 +15,7 @@ pub struct BalancePage {
     pub has_planned: bool,
     /// Sentences that explain why the balancer postpones some of its goals.
     pub waits: Vec<String>,
-    /// The first few hundred moves that the user may see. The obstacles are limited in the same way.
+    /// The first few hundred moves that the user may see. The list of obstacles is limited in the same way.
     pub moves: Vec<BalanceMoveLine>,
     pub moves_total: usize,
     pub hindrances: Vec<String>,

@@ -1,4 +1,4 @@
-//! Nodes, disks, the quorum, replicas that are out of sync or on the move, and open transactions.
+//! The console's cluster page: nodes, disks, the quorum, replicas that are out of sync or being reassigned, and open transactions.
 
 use askama::Template;
 use serde::Serialize;
@@ -15,7 +15,7 @@ use crate::table::TablePage;
 pub struct ClusterPage {
     pub cluster_id: String,
     pub is_measured: bool,
-    /// Each kind of problem with its number, the worst first.
+    /// One sentence for each kind of problem, with the worst first.
     pub problems: Vec<String>,
     pub gaps: Vec<String>,
     pub partitions: usize,
@@ -23,7 +23,7 @@ pub struct ClusterPage {
     pub nodes: Vec<ClusterNodeLine>,
     pub disks: Vec<DiskLine>,
     pub quorum: Option<QuorumSummary>,
-    /// The partitions that lack a leader or a replica in sync.
+    /// The partitions that have no leader, or that have a replica which is out of sync.
     pub table: Option<TablePage<UnhealthyPartitionLine>>,
     /// The first few hundred reassignments. The transactions are limited in the same way.
     pub moves: Vec<MoveLine>,
@@ -61,7 +61,8 @@ pub struct DiskLine {
     pub is_offline: bool,
     pub free: DisplayBytes,
     pub total: DisplayBytes,
-    /// Ranges of offsets that are damaged, and those that the node has repaired since its start.
+    /// The number of damaged offset ranges in this log directory. The next field counts those that the node has repaired there
+    /// since its start.
     pub damaged: u64,
     pub repairs: u64,
     pub scrub_age_ms: DisplayDuration,

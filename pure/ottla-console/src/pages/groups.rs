@@ -1,4 +1,4 @@
-//! The list of groups, one group, and the preview of a reset.
+//! The console's pages for groups: the list of groups, one group, and the preview of an offset reset.
 
 use askama::Template;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! The first page: health, the last hour, and the busiest topics and groups.
+//! The console's overview page: the cluster's health, plots of the last hour, and the busiest topics and groups.
 
 use askama::Template;
 use serde::Serialize;

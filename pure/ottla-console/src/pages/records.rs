@@ -38,7 +38,7 @@ pub struct TopicKeysPage {
     /// The number of keys in the topic. `None` if they cannot be read.
     pub total: Option<DisplayCount>,
     pub records: RecordLines,
-    /// The link to the next page.
+    /// The link to the next page of keys.
     pub later: Option<String>,
     pub notice: String,
 }

@@ -87,7 +87,7 @@ pub struct SchemaVerdict {
     pub level: String,
     /// Empty if the schema is compatible.
     pub reasons: Vec<String>,
-    /// The latest version, if the subject has one.
+    /// The number of the subject's latest version, if it has one.
     pub latest: Option<i32>,
     /// The version that has this schema already.
     pub same_as: Option<i32>,

@@ -25,7 +25,7 @@ pub struct TopicHead {
     pub bytes_out: DisplayByteRate,
     #[serde(flatten)]
     pub marks: TopicBadges,
-    /// The end of the current tab's path.
+    /// The last part of the current tab's URL path, such as `/settings`.
     #[serde(skip)]
     pub tab: &'static str,
     #[serde(skip)]
@@ -95,7 +95,7 @@ pub struct TopicSettingsPage {
 pub struct SettingLine {
     pub name: String,
     pub value: String,
-    /// `topic`, `broker`, `cluster`, `node's file` or `default`.
+    /// Where the value comes from: `topic`, `broker`, `cluster`, `node's file` or `default`.
     pub source: &'static str,
     #[serde(skip)]
     pub documentation: String,
@@ -120,7 +120,7 @@ impl SettingLine {
 }
 
 impl TopicSettingsPage {
-    /// The changed settings, one in each line.
+    /// Returns the changed settings as text, one on each line.
     fn changed(&self) -> String {
         let changed = self.table.iter().flatten().filter(|line| line.is_changed());
         changed.map(|line| format!("{}={}\n", line.name, line.value)).collect()

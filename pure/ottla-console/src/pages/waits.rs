@@ -11,7 +11,7 @@ use crate::shown::{DisplayCount, span};
 #[derive(Template, Serialize, Default)]
 #[template(path = "waits.html")]
 pub struct WaitsPage {
-    /// The time that the numbers cover.
+    /// The length of the period that the numbers cover, in seconds.
     pub seconds: f64,
     /// Sentences about brokers whose numbers are missing.
     pub gaps: Vec<String>,
@@ -31,7 +31,7 @@ pub struct WaitPanel {
 pub struct WaitLine {
     pub wait: &'static str,
     pub node: Option<i32>,
-    /// From 0 to 1.
+    /// This wait's share of the total time, from 0 to 1.
     pub share: f64,
     pub request_ms: Option<f64>,
     /// The advice. Commands in it are between backticks.

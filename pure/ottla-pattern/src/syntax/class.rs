@@ -60,7 +60,7 @@ impl PatternReader<'_> {
         }
     }
 
-    /// RE2's `[:alpha:]`.
+    /// Reads a named class of RE2, such as `[:alpha:]`, if one comes next.
     fn bracketed_name(&mut self) -> Translated<Option<String>> {
         let Some(inner) = self.rest.strip_prefix("[:") else { return Ok(None) };
         let name = inner.strip_prefix('^').unwrap_or(inner);

@@ -39,7 +39,7 @@ impl PatternReader<'_> {
                 let most = if self.rest.starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
                 self.rest.number(8, 1, most)
             }
-            // One digit other than 0 would be a back-reference.
+            // In RE2 this is an octal escape. A single digit other than 0 would be a back-reference instead.
             '0'..='7' if !is_java => {
                 self.rest = before;
                 self.rest.number(8, if kind == '0' { 1 } else { 2 }, 3)

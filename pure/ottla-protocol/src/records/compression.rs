@@ -91,7 +91,7 @@ pub struct Unpacker {
 }
 
 impl Unpacker {
-    /// Memory beyond this many bytes is freed after each batch.
+    /// The maximum size of the buffer that is kept between batches. A larger one is freed after its batch.
     const KEPT_MAX: usize = 4 << 20;
 
     /// Like [`decompress`], but lends the bytes to `read`.

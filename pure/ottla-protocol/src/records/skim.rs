@@ -42,7 +42,7 @@ pub fn skim(header: &BatchHeader, mut body: &[u8]) -> Option<SkimmedRecords> {
     body.is_empty().then_some(SkimmedRecords { timestamps, has_keys })
 }
 
-/// Checks that the bytes are the headers of a record.
+/// Checks that the bytes are valid record headers.
 #[inline(never)]
 fn headers(mut bytes: &[u8]) -> Option<()> {
     let count = number(&mut bytes).filter(|count| count & 1 == 0)?;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::decode64;
 use crate::LoginRefusal;
 
-/// The limit of keys per issuer, because a token without a key id is tried with each.
+/// The maximum number of keys per issuer. It is limited because a token without a key id is tried with each key.
 const KEYS_MAX: usize = 100;
 
 /// The keys with which an issuer signs. The default has none, and accepts no token.
@@ -99,7 +99,7 @@ impl IssuerKey {
         signs.then_some(IssuerKey { id, algorithm, numbers })
     }
 
-    /// `None` if the key is not for this algorithm.
+    /// Whether this key verifies the signature. `None` if the key is not for this algorithm.
     fn verifies(&self, algorithm: &str, signed: &[u8], proof: &[u8]) -> Option<bool> {
         if self.algorithm.as_deref().is_some_and(|own| own != algorithm) {
             return None;

@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use super::{IssuerKeys, decode64, encode64};
 use crate::LoginRefusal::{self, Token};
 
-/// The default of `sasl.server.max.receive.size`.
+/// The maximum size of a token. It equals the default of `sasl.server.max.receive.size`.
 pub const TOKEN_BYTES_MAX: usize = 512 << 10;
 const USER_BYTES_MAX: usize = 1024;
-/// The limits of JSON values in the header and in the claims, because parsed JSON is far larger than its text.
+/// The maximum number of JSON values in a token's header and in its claims, because parsed JSON is far larger than its text.
 const HEADER_VALUES_MAX: usize = 32;
 const CLAIM_VALUES_MAX: usize = 32 << 10;
 const NO_JWT: LoginRefusal = Token("is not a JSON web token");
@@ -26,7 +26,7 @@ pub struct WebToken<'a> {
 /// The claims that a server requires of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimRules {
-    /// `None` accepts every issuer.
+    /// The issuer that a token must name. `None` accepts every issuer.
     pub issuer: Option<String>,
     /// The accepted audiences, of which a token must name at least one. An empty list accepts every audience.
     pub audiences: Vec<String>,

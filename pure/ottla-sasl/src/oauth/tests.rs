@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::*;
 use crate::LoginRefusal;
 
-/// The public key of the secret 1 is the curve's generator, whose x begins with a zero byte.
+/// Returns the signing key with this secret. The public key of the secret 1 is the curve's generator, whose x coordinate begins
+/// with a zero byte.
 fn key(secret: u8) -> SigningKey {
     SigningKey::from_slice(&[&[0; 65][..], &[secret]].concat()).unwrap()
 }

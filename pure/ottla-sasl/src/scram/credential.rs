@@ -21,7 +21,7 @@ impl fmt::Debug for SecretBytes {
 }
 
 impl SecretBytes {
-    /// The bytes as letters and digits, which a nonce or a salt may hold.
+    /// Maps the bytes to letters and digits, so that they can be used as a nonce or a salt.
     pub fn text(&self) -> String {
         self.0.iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
     }
@@ -64,7 +64,7 @@ impl ScramKeys {
         }
     }
 
-    /// The salted password of Kafka's tools.
+    /// Computes the salted password, as Kafka's tools do.
     pub fn salted_password(
         mechanism: ScramMechanism,
         password: &str,

@@ -19,7 +19,7 @@ pub struct ClientFirst {
     /// The client logs in with a delegation token.
     pub is_token: bool,
     nonce: String,
-    /// The message without the header for channel bindings.
+    /// The message without its GS2 header, which RFC 5802 calls `client-first-message-bare`.
     bare: String,
 }
 
@@ -101,7 +101,8 @@ impl Challenge {
             text.rsplit_once(",p=").ok_or(LoginRefusal::Malformed("no proof of the password"))?;
         let proof = decode64(proof).ok_or(LoginRefusal::Malformed("the proof is not base64"))?;
         let mut attributes = unproven.split(',');
-        // Clients without a channel binding send any of several values here. None has a meaning.
+        // The channel binding attribute must be present, but its value is ignored, because clients without a channel binding send
+        // several different values.
         value_of(attributes.next(), "c").ok_or(LoginRefusal::Malformed("no channel binding"))?;
         let nonce = value_of(attributes.next(), "r").ok_or(LoginRefusal::Malformed("no nonce"))?;
         if !nonce.ends_with(&self.nonce) {

@@ -2,7 +2,8 @@
 
 use super::model::DecimalDigits;
 
-/// The conversion is quadratic in the number of digits. A type with a higher precision counts as plain bytes.
+/// The maximum precision of a decimal. It is limited because the conversion to text takes quadratic time. A type with a higher
+/// precision is treated as plain bytes.
 pub(crate) const MAX_DECIMAL_DIGITS: usize = 1000;
 
 /// Returns None for a number far past [`MAX_DECIMAL_DIGITS`].

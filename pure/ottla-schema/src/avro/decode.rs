@@ -164,7 +164,7 @@ impl<'a> AvroDecoder<'a> {
         let Some(digits) = this.decimal.filter(|_| self.visitor.is_some()) else {
             return self.put(ValueStep::Scalar(ScalarValue::Bytes(bytes)));
         };
-        // The conversion to text is quadratic in the number of digits.
+        // Charge steps by the square of the length, because converting a decimal to text takes quadratic time.
         self.steps = self.steps.saturating_sub(bytes.len().min(500).pow(2) / 8);
         self.put(ValueStep::Scalar(ScalarValue::Decimal { unscaled: bytes, scale: digits.scale }))
     }

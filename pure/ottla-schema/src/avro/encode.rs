@@ -103,7 +103,7 @@ impl AvroEncoder<'_> {
             (AvroShape::Int, JsonText::Number(digits)) => {
                 put_zigzag(&mut self.out, digits.parse::<i32>().map_err(|_| unfit())?.into());
             }
-            // JavaScript can only keep a long in a string.
+            // A long may also come as a string, because JavaScript numbers cannot hold every long exactly.
             (AvroShape::Long, JsonText::Number(digits) | JsonText::String(digits)) => {
                 put_zigzag(&mut self.out, digits.parse().map_err(|_| unfit())?);
             }

@@ -161,7 +161,7 @@ impl<'j> TypeReader<'j> {
                     .ok_or_else(|| SchemaError::new("a fixed type needs a \"size\" in bytes"))?;
                 self.add(AvroShape::Fixed(size), json, &[])
             }
-            // The fields come later, because they can refer to the record.
+            // Add a placeholder now and read the fields later, because they can refer to the record itself.
             _ => self.add(AvroShape::Null, json, &[]),
         };
         if let Some(kept) = self.awaited.remove(&full) {
@@ -248,7 +248,8 @@ fn json_of(text: &str) -> Result<JsonText, SchemaError> {
     })
 }
 
-/// The specification says to ignore a logical type that is invalid.
+/// Reads the precision and scale of a decimal type. `None` if they are invalid, because the specification says to ignore an invalid
+/// logical type.
 fn decimal_digits(json: &JsonText) -> Option<DecimalDigits> {
     json.get("logicalType").filter(|name| name.as_str() == Some("decimal"))?;
     let precision = whole_number(json, "precision")?;

@@ -42,7 +42,7 @@ pub(super) struct JsonInclusion<'a> {
     /// The pairs that `known` counts as readable, in the order in which they were added. When a pair turns out unreadable, the
     /// results of the later ones may have relied on it.
     assumed: Vec<(usize, Vec<usize>)>,
-    /// Pairs that are known to be the same, or to differ.
+    /// For pairs of a reader's and a writer's subschema, whether they are already known to be identical or to differ.
     same: BTreeMap<(usize, usize), bool>,
     pub(super) patterns: BTreeMap<&'a str, Option<CountedPattern>>,
     pub(super) pattern_bytes_left: usize,

@@ -152,7 +152,8 @@ impl SchemaGraph {
 /// The base URI of a schema without an `$id`. Nothing is ever fetched from it.
 const BASE: &str = "https://schema.invalid/-";
 
-/// The size of the JSON pointers of a value and of all values in it. The library keeps one for each keyword.
+/// Returns the total length of the JSON pointers of a value and of all values in it. The `jsonschema` library keeps such a pointer
+/// for each keyword.
 fn path_bytes(value: &Value, own: usize) -> usize {
     match value {
         Value::Array(items) => {

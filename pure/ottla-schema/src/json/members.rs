@@ -1,4 +1,4 @@
-//! Compares the keywords for the members of objects and arrays.
+//! The part of JSON Schema's compatibility check that compares the keywords for the properties of objects and the items of arrays.
 
 use std::collections::BTreeSet;
 

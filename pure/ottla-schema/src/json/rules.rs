@@ -63,7 +63,7 @@ fn is_multiple(number: &Value, of: &Value) -> bool {
     if let (Some(number), Some(of)) = (number.as_u64(), of.as_u64()) {
         return number.is_multiple_of(of);
     }
-    // Steps such as 0.1 are not exact in binary.
+    // Allow a rounding error, because `multipleOf` values such as 0.1 are not exact in binary.
     let ratio = number.as_f64().zip(of.as_f64()).map_or(0.5, |(number, of)| number / of);
     (ratio - ratio.round()).abs() <= ratio * 4.0 * f64::EPSILON
 }

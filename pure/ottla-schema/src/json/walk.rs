@@ -28,7 +28,7 @@ struct SchemaWalk<'a> {
 
 enum WalkHalt {
     Unfit(Box<PayloadError>),
-    /// The value does not fit a subschema that may fail.
+    /// The value does not fit a subschema that is allowed to fail, such as a branch of `anyOf`. No error text is built.
     Tried,
     /// The check could not decide, so it ends with this error. Treating the value as merely invalid would be wrong, because an
     /// enclosing `not` would then accept it.

@@ -102,7 +102,7 @@ impl<'a> WrittenValues<'a> {
         self.nodes().filter_map(move |node| node.checks.get(keyword))
     }
 
-    /// A measure of the work that one pass over these values takes.
+    /// Estimates the number of steps that one pass over this set of values takes.
     pub(super) fn weight(&self) -> usize {
         1 + self.parts.len()
             + self.choices.iter().map(Vec::len).sum::<usize>() / 16

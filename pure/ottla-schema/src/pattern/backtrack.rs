@@ -37,7 +37,8 @@ enum TrailMark {
 }
 
 impl TrialSearch<'_> {
-    /// The end of the first match of a program that begins at `at`. Its other choices are then dropped.
+    /// Runs a program from position `at`, and returns the end of its first match. The remaining alternatives of that run are then
+    /// dropped.
     fn run(&mut self, number: u32, mut at: usize) -> Result<Option<usize>, OutOfSteps> {
         let (pattern, floor, mut place) = (self.pattern, self.trail.len(), 0);
         let program = &pattern.programs[number as usize];

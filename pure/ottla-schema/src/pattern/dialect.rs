@@ -11,7 +11,8 @@ const SPACES: &str =
     r"\t-\r\x20\xa0\x{1680}\x{2000}-\x{200a}\x{2028}\x{2029}\x{202f}\x{205f}\x{3000}\x{feff}";
 const BLANKS: &str = r"\t\x20\xa0\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}";
 
-/// In Java a `[` inside a class begins another class. If that leaves a class open, the pattern is JavaScript's.
+/// Translates a pattern. It is first read as Java's, where a `[` inside a class begins a nested class. If that leaves a class open,
+/// it is read as JavaScript's.
 pub(super) fn translate(pattern: &str) -> Result<String, &'static str> {
     let read = |nests_classes| DialectReader { rest: pattern, nests_classes }.all();
     read(true).or_else(|_| read(false))

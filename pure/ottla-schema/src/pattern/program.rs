@@ -24,7 +24,7 @@ pub(crate) struct CountedPattern {
     backtracks: bool,
 }
 
-/// A search has used up its steps.
+/// The error of a search that has reached its step limit.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct OutOfSteps;
 

@@ -9,7 +9,7 @@ use fancy_regex::Assertion;
 
 use super::program::{CountedPattern, OpsLeft, OutOfSteps, PatternOp, PatternProgram, is_edge};
 
-/// The cost, in instructions, of one more entry in a counter. Charging it bounds the counters' memory.
+/// The cost, in instructions, of one more entry in the counter of a repetition. Charging it bounds the memory of the counters.
 const COUNTER_ENTRY_OPS: usize = 16;
 
 pub(super) fn is_match(

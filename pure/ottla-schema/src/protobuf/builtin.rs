@@ -21,7 +21,8 @@ pub(super) fn builtin_file(name: &str) -> Option<FileDescriptorProto> {
     })
 }
 
-/// The names and numbers of these types are part of the wire format.
+/// Returns the `.proto` declarations of a built-in file. Their names and field numbers must not change, because they are part of
+/// the wire format.
 fn declarations(name: &str) -> Option<String> {
     Some(match name.strip_suffix(".proto")? {
         "confluent/meta" => {

@@ -22,7 +22,7 @@ pub(crate) struct ProtobufSchema {
     /// The file with names and options as its text has them.
     pub(super) written: FileDescriptorProto,
     pub(super) resolved: FileDescriptor,
-    /// Full names of fields with implicit presence in files that the pool has as proto2.
+    /// The full names of the fields with implicit presence, in files that were converted to proto2 for the descriptor pool.
     implicit: BTreeSet<String>,
     is_from_descriptor: bool,
 }

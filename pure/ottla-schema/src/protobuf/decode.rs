@@ -78,7 +78,8 @@ impl<'a> ProtobufDecoder<'a> {
             PayloadError::new(format_args!("the decoding takes over {MAX_CHECK_STEPS} steps"))
         })?;
         if of.oneofs().len() > 0 {
-            // A field of a oneof clears the others, so only the last run of one number counts.
+            // Setting a field of a oneof clears the other fields. So only the last consecutive occurrences of one field number
+            // count.
             let mut last_numbers = BTreeMap::new();
             found.reverse();
             found.retain(|one| {

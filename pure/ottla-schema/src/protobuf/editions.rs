@@ -16,7 +16,7 @@ use super::spelling::camel_case;
 use crate::error::SchemaError;
 use crate::json_text::{comment_length, string_length};
 
-/// The name of the option `default` for the parser, which refuses it in proto3.
+/// The option `default` is renamed to this before parsing, because the parser rejects it in proto3.
 const HIDDEN_DEFAULT: &str = "DEFAULT";
 
 /// The edition of a text that has one, and the text as proto3. Lines stay as they are.

@@ -141,7 +141,8 @@ impl<'a> ProtoScope<'a> {
     }
 }
 
-/// Whether the parser made this message for a `map<K, V>`. A spelled-out entry has the option as text.
+/// Whether the parser generated this message for a `map<K, V>`. An entry message that is written out in the text has its
+/// `map_entry` option still uninterpreted.
 pub(super) fn is_map_syntax(message: &DescriptorProto) -> bool {
     message.options.as_ref().is_some_and(|options| options.map_entry())
 }

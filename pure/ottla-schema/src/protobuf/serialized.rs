@@ -14,7 +14,8 @@ use super::print::{print_file, quoted};
 use super::spelling::drop_usual_json_names;
 use crate::error::SchemaError;
 
-/// Returns None for a text that is not base64. Every `.proto` text has a character outside that alphabet.
+/// Decodes a serialized descriptor from base64, or returns `None` for `.proto` text. The two cannot be confused, because every
+/// `.proto` text has a character outside the base64 alphabet.
 pub(super) fn descriptor_bytes(
     text: &str,
 ) -> Result<Option<(Vec<u8>, FileDescriptorProto)>, SchemaError> {
@@ -59,7 +60,7 @@ pub(super) fn text_of_descriptor(
     let edition = file.get_field_by_name("edition").and_then(|value| value.as_enum_number());
     let mut file: FileDescriptorProto = file.transcode_to().map_err(invalid)?;
     if file.syntax() == "editions" {
-        // The edition 2023 has the number 1000.
+        // In a descriptor, edition 2023 has the number 1000, so adding 1023 gives the year.
         file.syntax = Some(edition.unwrap_or(0).saturating_add(1023).to_string());
     }
     // In the package `io.confluent`, the name `confluent.field_meta` would mean `io.confluent.field_meta`.
@@ -73,7 +74,7 @@ pub(super) fn text_of_descriptor(
             }
         }
     });
-    // The entries of maps stay spelled out, as in Confluent's registry: the serializer counts them in a message path.
+    // Map entry messages stay written out, as in Confluent's registry, because the serializer counts them in its message indexes.
     drop_usual_json_names(&mut file);
     Ok(print_file(&file, false))
 }

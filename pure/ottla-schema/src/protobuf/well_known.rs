@@ -8,9 +8,9 @@ use super::wire::{WireField, check_outline};
 use crate::calendar::TimeKind;
 use crate::value_walk::{ScalarValue, ValueStep};
 
-/// Ten thousand years.
+/// The maximum length of a `Duration`, which is ten thousand years.
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
-/// The years 1 to 9999.
+/// The valid seconds of a `Timestamp`, which cover the years 1 to 9999.
 const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
 const NANOS_PER_SECOND: u32 = 1_000_000_000;
 

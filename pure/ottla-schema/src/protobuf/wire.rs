@@ -26,7 +26,7 @@ pub(super) fn check_outline(
     check.fields(Some(of), &mut payload, None, 0).map(|()| !check.has_unknown_fields)
 }
 
-/// One occurrence of a field. The default is the zero of every type.
+/// One occurrence of a field in a payload. Its default value stands for the zero value of every type.
 #[derive(Clone, Copy, Default)]
 pub(super) struct WireField<'a> {
     pub(super) number: u32,
@@ -53,7 +53,7 @@ impl<'a> WireField<'a> {
     }
 }
 
-/// Appends the fields of a checked message to `found`, and counts them off `fields_left`.
+/// Appends the fields of an already checked message to `found`, and subtracts their number from `fields_left`.
 pub(super) fn split_fields<'a>(
     mut bytes: &'a [u8],
     found: &mut Vec<WireField<'a>>,
@@ -77,7 +77,7 @@ pub(super) fn split_fields<'a>(
     Ok(())
 }
 
-/// Takes a value that has no key before it.
+/// Reads one value of a packed repeated field, which has no tag of its own.
 pub(super) fn take_packed<'a>(
     wire_type: u64,
     bytes: &mut &'a [u8],

@@ -28,11 +28,11 @@ pub struct SubjectRule {
 /// The subject name strategy, which says under which subject a record's schema must be registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SubjectStrategy {
-    /// `orders-key` or `orders-value`.
+    /// The subject is named after the topic, such as `orders-key` or `orders-value`.
     TopicName,
-    /// `shop.Order`.
+    /// The subject is named after the record type, such as `shop.Order`.
     RecordName,
-    /// `orders-shop.Order`.
+    /// The subject is named after the topic and the record type, such as `orders-shop.Order`.
     TopicRecordName,
 }
 

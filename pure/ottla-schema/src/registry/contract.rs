@@ -1,4 +1,5 @@
-//! Metadata and rules of a schema. The registry stores them, and clients carry the rules out.
+//! The metadata and the rules of a schema, which Confluent calls a data contract. The registry only stores them, and clients run
+//! the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -18,7 +18,8 @@ pub(super) struct SchemaCandidate {
     pub(super) is_normalized: bool,
     /// The digest of the text.
     pub(super) form: SchemaGuid,
-    /// For a Protobuf descriptor: the digest of its text with `map<K, V>`, which Ottla 0.3 has stored, if that may match.
+    /// For a Protobuf descriptor, the digest of its text with the maps written as `map<K, V>`, because Ottla 0.3 stored that form.
+    /// `None` if that form must not match.
     pub(super) short_form: Option<SchemaGuid>,
 }
 
@@ -79,7 +80,8 @@ impl SchemaCandidate {
             }
     }
 
-    /// Whether type, metadata and rules are the same. Serializers send no metadata and no rules: that matches any.
+    /// Whether a stored schema has the same type, metadata and rules. If the client has sent no metadata or no rules, as
+    /// serializers do, any stored ones match.
     fn has_contract_of(&self, known: &StoredSchema) -> bool {
         let own = &self.schema;
         let unversioned = |metadata: &Option<Box<ContractMetadata>>| {

@@ -17,7 +17,7 @@ pub struct SubjectVersion {
     pub id: i32,
     pub is_deleted: bool,
     pub schema: Arc<StoredSchema>,
-    /// The timestamp of its record. `None` before that is written.
+    /// The timestamp of the version's record in `_schemas`. `None` until that record is written.
     pub written_ms: Option<i64>,
 }
 
@@ -115,7 +115,7 @@ impl Registry {
         let schema =
             |context: &str| self.uses(context, id).next().map(|(_, entry)| entry.schema.guid);
         for has_it in [&in_subject as &dyn Fn(&str) -> bool, &in_topic] {
-            // The default context comes first.
+            // `contexts` is sorted, so the default context comes first.
             let mut found = self.contexts.keys().filter(|one| schema(one).is_some() && has_it(one));
             if let Some(first) = found.next() {
                 let is_clear =

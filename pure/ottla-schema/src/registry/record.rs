@@ -41,7 +41,8 @@ pub(super) enum EntryKey {
     HighestIds,
 }
 
-/// Other registries skip this key as a NOOP. The space keeps their own NOOPs from compacting it away.
+/// The key of Ottla's `HighestIds` record. Other registries skip it as a NOOP. Its extra space makes it differ from their own NOOP
+/// key, so that compaction does not replace it with one of theirs.
 const HIGHEST_IDS: &[u8] = br#"{"keytype":"NOOP", "magic":0}"#;
 pub(super) const TENANT: &str = "default";
 const AVRO: &str = "AVRO";

@@ -232,7 +232,8 @@ impl Registry {
         draft.references.iter().map(pin).collect()
     }
 
-    /// The version with exactly the draft's text. It finds a schema of another registry that Ottla cannot parse.
+    /// Finds the version whose stored text is exactly the request's text. This finds even a schema from another registry that Ottla
+    /// cannot parse.
     fn verbatim(
         &self,
         subject: &Subject,

@@ -34,7 +34,7 @@ pub struct RegistryEntries {
     pub(super) declared_contexts: BTreeSet<String>,
     pub(super) settings: BTreeMap<Subject, SubjectSettings>,
     pub(super) modes: BTreeMap<Subject, RegistryMode>,
-    /// Pairs of a version and one that refers to it.
+    /// Pairs of a version and another version that references it.
     pub(super) referrers: BTreeSet<(VersionKey, VersionKey)>,
     /// The subjects with a DELETE_SUBJECT record.
     pub(super) delete_marks: BTreeSet<Subject>,
@@ -70,7 +70,7 @@ pub(super) struct VersionEntry {
 #[derive(Clone, Default)]
 pub(super) struct ContextIds {
     pub(super) highest: i32,
-    /// Each id with each version that has it.
+    /// Pairs of a schema id and a version that has this id.
     uses: BTreeSet<(i32, VersionKey)>,
     by_guid: BTreeSet<(SchemaGuid, i32)>,
 }

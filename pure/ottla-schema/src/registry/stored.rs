@@ -11,7 +11,7 @@ use super::contract::{ContractMetadata, ContractRules};
 /// A schema as it is stored under its id: its type, text, references, metadata and rules.
 #[derive(Debug)]
 pub struct StoredSchema {
-    /// `AVRO`, `PROTOBUF` or `JSON`. A topic of another registry may have further ones.
+    /// The schema type: `AVRO`, `PROTOBUF` or `JSON`. A `_schemas` topic from another registry may contain other types too.
     pub schema_type: Box<str>,
     pub text: Box<str>,
     pub references: Vec<SchemaReference>,

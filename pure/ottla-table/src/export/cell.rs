@@ -61,7 +61,8 @@ impl FormulaGuard {
         match quoted_cell_text(json) {
             None if json == "null" => String::new(),
             None => json.to_owned(),
-            // Schemas write decimals and longs as strings. A negative one is no formula.
+            // Schemas write decimals and longs as strings. A negative number begins with `-`, but is not a formula and needs no
+            // escape.
             Some(text) if json::is_number(&text) => format!("\"{text}\""),
             Some(text) => self.text_cell(&text),
         }

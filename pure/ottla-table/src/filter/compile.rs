@@ -72,7 +72,8 @@ fn wrap(node: &mut IdedExpr, function: &str) {
     node.expr = Expr::Call(CallExpr { func_name: function.to_owned(), target: None, args });
 }
 
-/// CEL's functions know only its own types, so a typed value gets the form that the function takes.
+/// Wraps the arguments of a call in conversions, because CEL's functions know only CEL's own types, and not Ottla's decimals, times
+/// and the like.
 fn convert_arguments(name: &str, call: &mut CallExpr) {
     for (at, node) in call.target.as_deref_mut().into_iter().chain(&mut call.args).enumerate() {
         let conversion = match (name, at) {

@@ -24,7 +24,8 @@ use crate::record::{PartView, RecordView};
 /// The record fields that a filter reads. In the compiled expression, entry N of `slots` is the variable `@N`.
 pub(super) struct FieldPlan {
     slots: Vec<(FieldLocation, FieldUse)>,
-    /// The members that are wanted of the key, of the value, and of the objects in them. Each comes after its parent object.
+    /// For each node, the name and the node index of each member that the filter needs. Nodes 0 and 1 are the key and the value,
+    /// and each node comes after its parent.
     nodes: Vec<Vec<(String, usize)>>,
     pub(super) reads_parts: [bool; 2],
     pub(super) reads_headers: bool,

@@ -33,7 +33,8 @@ pub(super) const ARITHMETIC: [&str; 5] = [ADD, SUBSTRACT, MULTIPLY, DIVIDE, MODU
 pub(super) const SPEND: &str = "@spend";
 /// A division that keeps the fraction of two integers.
 pub(super) const RATIO: &str = "@ratio";
-/// These three give a typed value to one of CEL's functions: as its text, as a number, or as an integer if it is whole.
+/// These three functions convert a typed value for one of CEL's functions: to its text, to a number, or to an integer if it is
+/// whole.
 pub(super) const AS_TEXT: &str = "@text";
 pub(super) const AS_NUMBER: &str = "@number";
 pub(super) const AS_INDEX: &str = "@position";
@@ -94,7 +95,7 @@ fn compare(operator: &str, left: &dyn Val, right: &dyn Val) -> Result<bool, Exec
     Ok(order.is_some_and(|order| wanted.contains(&order)))
 }
 
-/// `None` if the types have no order, and `Some(None)` for NaN.
+/// Compares two values. Returns `None` if their types cannot be ordered, and `Some(None)` if one is NaN.
 fn order(left: &dyn Val, right: &dyn Val) -> Option<Option<Ordering>> {
     match (number_of(left), number_of(right)) {
         (Some(left), Some(right)) => Some(left.compare(right)),

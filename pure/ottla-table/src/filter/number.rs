@@ -23,8 +23,8 @@ pub(super) struct ExactDecimal {
 const EXACT_INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
 
 impl FilterNumber {
-    /// JSON has one kind of number, which CEL maps to double. A longer integer than a double keeps stays exact, because
-    /// two ids would otherwise be equal.
+    /// Parses a JSON number. CEL maps it to a double, but an integer that is too large for a double stays exact, because otherwise
+    /// two different ids could be equal.
     pub(super) fn of_json(text: &str) -> Option<FilterNumber> {
         let double = text.parse::<f64>().ok().filter(|double| double.is_finite())?;
         let long = (double.abs() > EXACT_INTEGER_MAX).then(|| text.parse().ok()).flatten();
@@ -102,7 +102,8 @@ impl FilterNumber {
         (digits % unit == 0).then(|| digits / unit)
     }
 
-    /// A double with a fraction counts as its shortest digits, which are those that a user has written.
+    /// Converts the number to an exact decimal. A double with a fraction is taken as its shortest decimal digits, which are those
+    /// that a user would have written.
     fn exact(self) -> Option<ExactDecimal> {
         match self {
             Self::Integer(digits) => Some(ExactDecimal { digits, scale: 0 }),
@@ -125,7 +126,7 @@ impl ExactDecimal {
         is_plain.then_some(ExactDecimal { digits, scale: fraction.len().try_into().ok()? })
     }
 
-    /// The digits of both at the larger scale, and that scale.
+    /// Scales both decimals to the larger of their scales. Returns the digits of both, and that scale.
     fn aligned(self, other: ExactDecimal) -> Option<(i128, i128, u32)> {
         let scale = self.scale.max(other.scale);
         let raised = |one: Self| one.digits.checked_mul(10_i128.checked_pow(scale - one.scale)?);

@@ -24,7 +24,8 @@ impl FilterSyntaxError {
         }
     }
 
-    /// The parser lists the tokens of its grammar. A person needs the character that is wrong, and the usual fix.
+    /// Turns a parser error into a readable one. The parser lists the tokens of its grammar, but a person needs the wrong character
+    /// and the usual fix.
     pub(super) fn of_syntax(text: &str, errors: &ParseErrors) -> FilterSyntaxError {
         let Some(first) = errors.errors.first() else {
             return Self::new(text, 0, "this is not CEL");

@@ -116,7 +116,7 @@ fn loops_and_growing_values_end_at_the_limit() {
     assert!(search(&long(500_000)).unwrap_err().contains("values"));
 }
 
-/// The test's stack is half that of a network thread.
+/// No filter and no record may overflow the stack. The test runs with half the stack of a network thread.
 #[test]
 fn no_filter_and_no_record_overflows_the_stack() {
     let check = || {

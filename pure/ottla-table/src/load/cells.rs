@@ -203,7 +203,7 @@ impl CellRules {
     }
 
     fn write_time(&self, out: &mut String, cell: &str, kind: FieldKind) -> Result<(), String> {
-        // A spreadsheet counts days from 1900, and a schema from 1970.
+        // A plain number is ambiguous as a date: a spreadsheet counts days from 1900, and a schema from 1970.
         match cell.parse::<i64>() {
             Ok(_) if kind == FieldKind::Date => {
                 return Err(format!(

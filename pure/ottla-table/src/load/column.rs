@@ -86,7 +86,7 @@ impl SheetColumn {
         });
         let dates = count(InferredCell::Date) + count(InferredCell::BadDate);
         let guess = match cells.len() {
-            // A column without any value so far may have any type later.
+            // If the first rows have no value in this column, the type is inferred for each later cell separately.
             0 => ColumnType::Auto,
             _ if rules.dates.is_some() && count(InferredCell::Date) > 0 => ColumnType::Date,
             all if 2 * dates >= all => ColumnType::Date,
@@ -262,7 +262,7 @@ impl ColumnType {
     }
 }
 
-/// The words of databases, R, pandas and Excel for a missing value.
+/// Whether the cell is one of the words that databases, R, pandas or Excel write for a missing value.
 fn is_null_word(cell: &str) -> bool {
     matches!(
         cell.as_bytes(),
@@ -280,7 +280,7 @@ fn is_null_word(cell: &str) -> bool {
     )
 }
 
-/// PostgreSQL writes `t` and `f`.
+/// Writes a boolean cell. It also accepts `t` and `f`, which PostgreSQL writes.
 fn write_boolean(out: &mut String, cell: &str) -> InferredCell {
     let value = match cell {
         "t" => Some("true"),

@@ -7,7 +7,7 @@ use super::rows::{CsvDialect, CsvRows};
 
 pub(super) struct SheetLayout {
     pub(super) dialect: CsvDialect,
-    /// 0 if the file has no header.
+    /// The row number of the header, or 0 if the file has no header.
     pub(super) header_row: u64,
     /// The first text above the header row, if the header's position was guessed.
     pub(super) title: Option<String>,
@@ -137,7 +137,7 @@ fn chosen(mut readings: Vec<ParsedSample>, is_given: bool) -> Option<ParsedSampl
     readings.into_iter().rev().max_by_key(ParsedSample::matching_rows)
 }
 
-/// Excel reads a first line `sep=;`.
+/// Returns the delimiter that a first line such as `sep=;` declares, which is a convention of Excel.
 fn declared_delimiter(text: &str) -> Option<u8> {
     match text.as_bytes() {
         [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] if delimiter.is_ascii() => {

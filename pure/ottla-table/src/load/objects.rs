@@ -321,7 +321,8 @@ fn path_of(name: &str, schema: Option<&SchemaFields<'_>>) -> (Vec<String>, Optio
     }
 }
 
-/// `None` unless exactly one field is spelled like each name.
+/// Matches each name of a path to a schema field, ignoring case, spaces, underscores and hyphens. `None` unless exactly one field
+/// matches each name.
 fn match_field_names<'a>(schema: &'a SchemaFields<'_>, names: &[&str]) -> Option<Vec<&'a str>> {
     let folded = |name: &str| name.to_lowercase().replace([' ', '_', '-'], "");
     let mut path = Vec::new();

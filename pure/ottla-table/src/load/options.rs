@@ -1,4 +1,4 @@
-//! The choices of a user about a file. Each parses from the text of its flag.
+//! The user's options for loading a CSV or JSON file as records. Each option is parsed from the text of its flag.
 
 use std::str::FromStr;
 

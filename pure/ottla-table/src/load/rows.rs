@@ -11,7 +11,7 @@ pub(super) struct CsvDialect {
 
 pub(super) struct CsvRows {
     dialect: CsvDialect,
-    /// The cells of the current row without their quotes. Each has its end, and whether it had quotes.
+    /// The text of all cells of the current row, without their quotes. `ends` has the end of each cell, and whether it was quoted.
     text: String,
     ends: Vec<(usize, bool)>,
     /// The bytes of the input that belong to an unfinished row, and the parser's state after them.

@@ -25,7 +25,7 @@ struct OpenSheet {
     rules: CellRules,
     /// The first rows, from which the column types are guessed. They are kept until the header row has been read.
     sample: Vec<SampleRow>,
-    /// The cells of the header, without their spaces.
+    /// The cells of the header row, without surrounding spaces.
     header: Vec<String>,
     /// The minimum number of cells in a row, and the maximum number of filled ones.
     widths: (usize, usize),

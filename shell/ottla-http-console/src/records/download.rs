@@ -27,7 +27,7 @@ const COLUMNS: &str =
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FileFormat {
-    /// The lines of `ottla consume -o jsonl`.
+    /// JSON Lines, as `ottla consume -o jsonl` prints them.
     Lines,
     Json,
     Csv,

@@ -28,7 +28,7 @@ struct KeyList {
     records: RecordLines,
     /// The number of keys in the topic.
     total: usize,
-    /// The last key of the list, if further ones follow.
+    /// The last key on this page, if more keys follow.
     last_key: Option<String>,
     has_key_twice: bool,
 }

@@ -51,7 +51,7 @@ pub(super) fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<HttpRespon
 
 struct LiveTail {
     query: Arc<RecordQuery>,
-    /// The browser has had all records before these offsets.
+    /// The browser has already been sent all records before these offsets.
     ends: TopicPosition,
     client: Client<OsEnv>,
     /// Long-polling fetches, one per leader. Each completes with its leader's id when that leader has new records.
@@ -78,7 +78,7 @@ impl LiveTail {
             self.watch(leaders, partitions);
             match call.env.timeout(WAIT_MAX, self.waiting.next()).await {
                 Ok(Some(leader)) => self.watched.retain(|other| *other != leader),
-                // No partition has a leader.
+                // There is no fetch to wait for, because no partition has a leader.
                 Ok(None) => call.env.sleep(WAIT_MAX).await,
                 Err(_) => {}
             }

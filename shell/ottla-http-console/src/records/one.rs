@@ -88,7 +88,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
     query::offload_if_large(&call, record, fill).await
 }
 
-/// Unless the user edits them, these fields give the same record again.
+/// Returns the fields of the resend form. Unless the user edits them, they produce the same record again.
 async fn form_fields(
     call: &HttpCall,
     record: &StoredRecord,
@@ -113,7 +113,7 @@ async fn form_fields(
             (_, Some(reading)) => {
                 (if is_key { reading.json } else { payload::indented(&reading.json) }, "schema")
             }
-            // A browser changes carriage returns in a field.
+            // A text with carriage returns cannot be offered as text, because a browser changes them in a form field.
             (Some(bytes), None) => {
                 match if is_key { send::one_line(bytes) } else { payload::readable(bytes) } {
                     Some(text) if !text.contains('\r') => (text.to_owned(), "text"),

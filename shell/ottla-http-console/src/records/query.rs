@@ -50,8 +50,8 @@ impl RecordQuery {
         RecordQuery::new(call, ListStart::Newest)
     }
 
-    /// Parses the query for a download, which lists the oldest record first. The file may be loaded into a topic again. If the
-    /// newest record came first, the oldest value of each key would then win, and deleted keys would come back.
+    /// Parses the query for a download, which by default lists the oldest record first. The file may be loaded into a topic again.
+    /// If the newest record came first, the oldest value of each key would then win, and deleted keys would come back.
     pub(super) fn in_log_order(call: Arc<HttpCall>) -> HttpResult<Arc<RecordQuery>> {
         RecordQuery::new(call, ListStart::Offset(0))
     }

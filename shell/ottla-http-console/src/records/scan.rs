@@ -107,7 +107,7 @@ impl RecordScan {
 
     /// Advances the scan by one record or one round of fetches. It is cancel-safe: if its future is dropped, no record is lost.
     pub(super) async fn step(&mut self) -> HttpResult<ScanStep> {
-        // A lower rank comes earlier in the order of the scan.
+        // The rank orders timestamps in the direction of the scan: a record with a lower rank comes first.
         let rank = |millis: i64| if self.is_backward { !millis } else { millis };
         let usable =
             || self.partitions.iter().filter(|(index, _)| !self.faults.contains_key(index));

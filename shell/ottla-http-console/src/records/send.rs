@@ -1,4 +1,4 @@
-//! Sends the records of a form, and writes the command that sends the same.
+//! Produces the records that a user has typed into the console's form, and builds the `ottla produce` command that does the same.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) enum TypedFormat {
     Text,
     Hex,
     Null,
-    /// With the subject and version as the user has written them.
+    /// The text is JSON that is encoded with this schema. The string is the subject and version as the user has written them.
     Schema(WriterSchema, String),
 }
 
@@ -244,7 +244,8 @@ impl TypedFormat {
     }
 }
 
-/// `name=value`, or for any other header `{"key":"name","hex":"00 ff"}`. Without `hex` its value is null.
+/// Parses a header line: `name=value`, or JSON such as `{"key":"name","hex":"00 ff"}` for any other header. Without `hex`, the
+/// header's value is null.
 fn read_header(line: &str) -> HttpResult<(Str, Option<Bytes>)> {
     let as_json = || {
         let fields: Value = serde_json::from_str(line).ok()?;
@@ -280,7 +281,7 @@ fn plain_header(name: &str, value: Option<&[u8]>) -> Option<String> {
     Some(format!("{name}={}", one_line(value?)?))
 }
 
-/// Text that a field of one line and a command line take unchanged.
+/// Returns the bytes as text if a one-line form field and a command line can carry them unchanged.
 pub(super) fn one_line(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes)
         .ok()

@@ -24,7 +24,7 @@ use super::stored::{self, KnownSchemas, SchemaName, StoredRecord};
 
 /// The maximum number of records that are buffered for one partition.
 pub(super) const KEPT_MAX: usize = 100;
-/// The size that a window aims at, and the limits for one read of it.
+/// The number of bytes that a window should have. The next constants limit the size of one fetch.
 const WINDOW_BYTES: f64 = 2e6;
 const READ_BYTES_MIN: usize = 16 << 10;
 const READ_BYTES_MAX: usize = USUAL_BYTES_MAX / 2;
@@ -227,7 +227,8 @@ impl PartitionScan {
             self.unread.start = last.map_or(read.next, |one| one.offset + 1).min(self.unread.end);
             self.reached_ms = last.map(|one| one.timestamp).or(read.last_ms).or(self.reached_ms);
         }
-        // Windows grow while they find little, up to a size in bytes.
+        // The next window is larger, and much larger during a search or if this one had no records. Its size in bytes stays
+        // limited.
         let growth = if rules.search.is_none() && !read.found.is_empty() { 2 } else { 16 };
         let grown =
             if is_full { self.span } else { self.span.saturating_mul(growth).saturating_add(8) };

@@ -1,4 +1,4 @@
-//! The changed lines between two texts.
+//! Computes the line diff between two schema texts.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use similar::algorithms::{Capture, Compact, Replace, myers};
 
 /// Time limit for finding the shortest diff. After it, the diff is still correct, but may be longer than necessary.
 const SEARCH_MAX: Duration = Duration::from_millis(200);
-/// Unchanged lines around a change.
+/// The number of unchanged lines that are shown around a change.
 const CONTEXT_LINES: usize = 4;
 const LINES_MAX: usize = 2000;
 

@@ -44,9 +44,9 @@ pub(crate) struct RecordEvent {
     pub(super) offset: i64,
     /// Bytes of the record, for quotas.
     pub(super) size: usize,
-    /// The line `data:`, and the empty line that ends the event.
+    /// The event's `data:` line, followed by the empty line that ends the event.
     pub(super) text: Arc<str>,
-    /// Only for streams with a filter.
+    /// A copy of the record for evaluating filters. It is set only for streams with a filter.
     pub(super) record: Option<Arc<FilteredRecord>>,
     /// The memory reservation of a large event. It lasts as long as any stream holds the event.
     pub(super) memory: Option<Arc<HeldMemory>>,
@@ -227,7 +227,7 @@ fn write_first(
     may_be_json: bool,
     bytes: &[u8],
 ) -> PayloadFormat {
-    // Numbers in big-endian are often valid UTF-8.
+    // Control characters rule out text, because big-endian numbers are often valid UTF-8.
     let is_text =
         || !bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
     let formats = match wanted {

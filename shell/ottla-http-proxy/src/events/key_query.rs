@@ -17,7 +17,7 @@ pub(crate) struct KeyQuery {
     /// The exact keys that the request asks for. Empty means all keys.
     keys: BTreeSet<Vec<u8>>,
     pub(crate) prefix: Vec<u8>,
-    /// `None` stands for all partitions.
+    /// The partitions to read. `None` stands for all partitions.
     partitions: Option<BTreeSet<i32>>,
     pub(crate) freshness: Freshness,
 }

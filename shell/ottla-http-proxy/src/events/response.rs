@@ -123,7 +123,8 @@ async fn serve(
     let streams = try_join_all(Vec::from_iter(topics.into_iter().enumerate().map(open))).await?;
     let mut response = answer::stream(MEDIA_TYPE, async move |sender| {
         let output = StreamOutput::new(node, sender, streams.len());
-        // An id without data: a browser that loses the stream before its first record still resumes here.
+        // Send an id without data first, so that a browser that loses the stream before its first record still resumes at this
+        // position.
         let mut writer = output.lock().await;
         for stream in &streams {
             if let TopicStream::Log(stream) = stream {

@@ -1,4 +1,4 @@
-//! Reads from a request which partitions a stream has, and where it begins.
+//! Reads from the request for an event stream which partitions the stream covers, and at which offsets it begins.
 
 use std::collections::BTreeSet;
 

@@ -88,7 +88,7 @@ impl EventStream {
             self.changes.mark_unchanged();
             match tail.read(&mut next, PIECE_BYTES, |floors| self.covers(floors))? {
                 TailRead::Events(events) => {
-                    // The wait comes first: a backlog or another stream may have used up the caller's quota.
+                    // Wait for the quota before reading, because catching up or another stream may have used up the caller's quota.
                     let wait = self.node.gateway.count_fetched(&self.call.caller, 0);
                     if !wait.is_zero() {
                         self.node.env.sleep(wait).await;

@@ -64,7 +64,7 @@ struct Page<'a> {
     after: Option<Bytes>,
     keys_left: usize,
     record_bytes: usize,
-    /// JSON, separated by commas.
+    /// The page's records so far, as JSON objects separated by commas.
     records: String,
 }
 

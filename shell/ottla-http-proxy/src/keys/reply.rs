@@ -16,7 +16,7 @@ pub(super) fn write_record(
     event: &RecordEvent,
     needs_partition: bool,
 ) {
-    // Browsers and proxies change a path with dots or an escaped slash.
+    // Such keys are written in base64, because browsers and proxies change a path with dot segments or an escaped slash.
     let is_plain = |text: &&str| {
         !matches!(*text, "" | "." | "..")
             && !text.contains(|letter: char| letter.is_control() || matches!(letter, '/' | '\\'))

@@ -1,4 +1,4 @@
-//! The producers and consumer instances of all callers.
+//! The REST proxy's state: the producers and consumer instances of all callers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

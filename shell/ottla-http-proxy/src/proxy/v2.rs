@@ -1,4 +1,4 @@
-//! The routes of version 2: produce, consumer instances, and a little metadata.
+//! The routes of the REST proxy's API v2: producing, consumer instances, and a little metadata.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The routes of version 3: administration, and produce as a stream.
+//! The routes of the REST proxy's API v3: administration, and streaming produce.
 
 use std::sync::Arc;
 

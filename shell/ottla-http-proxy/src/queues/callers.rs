@@ -72,7 +72,7 @@ impl QueueCallers {
         self.silent.lock().retain(|_, until| now < *until);
     }
 
-    /// Connections that act as the caller. Give them back only if no request is under way on them.
+    /// Returns a set of connections that act as the caller. Give it back for reuse only if no request is in flight on it.
     pub(super) fn line(&self, call: &HttpCall) -> HttpResult<LeaseLine<OsEnv>> {
         let mut spare = self.spare.lock();
         match spare.iter().rposition(|(caller, ..)| *caller == call.caller) {
@@ -154,7 +154,7 @@ async fn set_usual_settings(call: &HttpCall, group: &Str) -> HttpResult<()> {
     Ok(())
 }
 
-/// The duration of the group's locks in milliseconds, and its limit of deliveries.
+/// Returns the share group's record lock duration in milliseconds, and its delivery count limit.
 pub(super) fn limits(call: &HttpCall, group: &str) -> HttpResult<(i32, i32)> {
     let gateway = &call.node()?.gateway;
     let config = gateway.config().group_config(gateway.image().configs.group(group));

@@ -219,8 +219,8 @@ impl JobAcquisition<'_> {
         refusal.filter(|_| taken.records.is_empty()).map_or(Ok(taken), Err)
     }
 
-    /// The leaders to ask, each with its partitions, in an order that lets none starve. The error belongs to a leader or partition
-    /// that is left out.
+    /// Returns the leaders to ask, each with its partitions, in an order in which none starves. The optional error is the reason
+    /// why a leader or partition was left out.
     fn leaders(&self, topic: &FoundTopic) -> HttpResult<(Vec<LedPartitions>, Option<Error>)> {
         let image = self.call.node()?.gateway.image();
         let env = &self.call.env;

@@ -40,7 +40,7 @@ impl From<HttpError> for Interruption {
 }
 
 enum RoundFailure {
-    /// A leader has not responded. The next round may succeed.
+    /// A leader has not responded, or has returned an error. The next round may succeed.
     Unanswered(String),
     Interrupted(Interruption),
 }

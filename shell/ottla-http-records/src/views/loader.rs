@@ -178,7 +178,8 @@ impl Loader<'_> {
             }
             own.record_epoch = leader_epoch;
             counts[partition as usize] += 1;
-            // A topic may have records without a key from the time before it was compacted. The cleaner drops them too.
+            // Skip records without a key. A topic may have them from the time before it was compacted, and the log cleaner drops
+            // them too.
             let Some(key) = &record.key else { continue };
             let headers =
                 record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
@@ -249,7 +250,7 @@ impl Loader<'_> {
             }
             self.view.state.write().read_fault = Some(error.message);
             self.node.env.sleep(FAULT_PAUSE).await;
-            // The view must not grow while it has no memory.
+            // Retry the memory reservation before reading on, because the view must not grow while it has no memory.
             fault = self.reserve_memory()?;
         }
         Ok(())
@@ -279,7 +280,7 @@ fn consumer_options() -> ConsumerOptions {
     }
 }
 
-/// More records than these are applied off the network threads.
+/// Applying more records than this takes so long that another thread must take over the network tasks meanwhile.
 const QUICK_RECORDS_MAX: usize = 500;
 const POLL_MAX: Duration = Duration::from_millis(500);
 const FAULT_PAUSE: Duration = Duration::from_millis(100);

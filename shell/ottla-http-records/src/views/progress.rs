@@ -16,7 +16,7 @@ pub(super) struct PartitionProgress {
     /// The view's first read of the partition is complete once `position` reaches this offset.
     pub(super) load_end: i64,
     pub(super) log_start_offset: i64,
-    /// The view's records are known to be in the log of this epoch's leader.
+    /// The leader epoch that was last checked for truncation. The view's records are known to be in the log of that epoch's leader.
     pub(super) leader_epoch: i32,
     /// The leader epoch of the last record, or -1.
     pub(super) record_epoch: i32,

@@ -33,7 +33,7 @@ pub struct TopicView {
     /// The number of the last round of ListOffsets that has begun.
     pub(super) last_round: AtomicU64,
     pub(super) round_wanted: Notify,
-    /// Wakes the requests that wait for the view, and its task.
+    /// Wakes the requests that wait for the view to catch up, and also the view's own task.
     pub(super) progressed: watch::Sender<()>,
     /// Wakes the streams after a change, and at least every few seconds.
     pub(super) changed: watch::Sender<()>,
@@ -47,7 +47,7 @@ pub(super) struct ViewState {
     /// Identifies the current load, and so changes whenever the view is rebuilt. No other load in this process has the same number.
     pub(super) generation: u64,
     pub(super) progress: ViewProgress,
-    /// Why the leaders do not answer, and why they cannot read the next records.
+    /// The reason why the leaders do not respond. The next field is the reason why the next records cannot be read.
     pub(super) leader_fault: Option<String>,
     pub(super) read_fault: Option<String>,
     pub(super) memory: Option<HeldMemory>,
@@ -226,5 +226,5 @@ fn next_generation() -> u64 {
 }
 
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// A view with more keys than this is freed off the network threads, because that would block them for too long.
+/// Freeing a view with more keys than this takes so long that another thread must take over the network tasks meanwhile.
 const QUICK_DROP_KEYS_MAX: usize = 10_000;

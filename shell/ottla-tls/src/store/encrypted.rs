@@ -13,7 +13,7 @@ use x509_parser::asn1_rs::{FromDer as _, Oid};
 
 use crate::der;
 
-/// Most rounds for deriving a key from a password. Java has the same limit.
+/// The maximum number of iterations for deriving a key from a password. Java has the same limit.
 const ROUNDS_MAX: u32 = 5_000_000;
 const DAMAGED: &str = "an encrypted private key is damaged; copy it again";
 const WRONG_PASSWORD: &str = "the private key's password is wrong or missing; set ssl.key.password";

@@ -61,7 +61,7 @@ fn copied_extensions(
     encoded: &[der::DerValue<'_>],
     host: Option<&str>,
 ) -> Option<Vec<u8>> {
-    // The map refuses an extension that appears twice.
+    // `extensions_map` fails if an extension appears twice, so this rejects such a certificate.
     original.extensions_map().ok().filter(|map| map.len() == encoded.len())?;
     let mut added = host.map(|host| der::encode(DNS_NAME, &[host.as_bytes()]));
     let names = |list: &[&[u8]]| {

@@ -12,9 +12,11 @@ use tokio::io::duplex;
 
 use super::{handshake, value};
 
-/// Java does not check the name constraints of a CA in the truststore. Ottla checks a server's CN against them.
+/// The case in which Ottla is stricter for servers. Java does not check the name constraints of a CA in the truststore, but Ottla
+/// checks a server's CN against them.
 const STRICTER_FOR_SERVERS: &str = "below-elsewhere\telsewhere";
-/// Java does not check the dates of a pinned certificate.
+/// The cases in which Ottla is stricter than Java, which does not check the dates of a certificate that is itself in the
+/// truststore.
 const STRICTER: [&str; 3] = [
     "expired-own-ca\texpired-own-ca",
     "expired-own-version1\texpired-own-version1",

@@ -103,7 +103,7 @@ fn unpack(
     decompress_into_with_dict(block, into, window).map_err(|_| corrupt())
 }
 
-/// Whether the frame's blocks refer to earlier ones. Reads only the header.
+/// Whether the frame's blocks are linked, which means that they refer to earlier blocks. It reads only the frame's header.
 pub(super) fn is_linked(frame: &[u8]) -> bool {
     frame.get(4).is_some_and(|flags| flags & INDEPENDENT == 0)
 }

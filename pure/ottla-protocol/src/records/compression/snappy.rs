@@ -16,7 +16,7 @@ const HEADER_SIZE: usize = 16;
 const LENGTH_SIZE: usize = 4;
 /// Input bytes of one block, as in xerial's stream.
 const BLOCK: usize = 32 << 10;
-/// Highest compression ratio of a raw block: three bytes can copy 64.
+/// The highest possible compression ratio of a raw block: a copy instruction of three bytes can produce 64 bytes.
 const RATIO_MAX: usize = 22;
 
 pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, BatchError> {

@@ -5,7 +5,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 
 use super::*;
 
-/// A log with batches of many sizes and with gaps, as compaction leaves them. Producer 7's batches are aborted.
+/// A model log with batches of many sizes, and with offset gaps such as compaction leaves. The batches of producer 7 are aborted.
 struct ModelLog {
     /// The offset after each batch, and its bytes.
     batches: Vec<(i64, Bytes)>,

@@ -55,7 +55,7 @@ struct InstanceSettings {
     reset: SettingText,
     #[serde(rename = "auto.commit.enable")]
     commits: SettingText,
-    /// The same setting under Kafka's own name.
+    /// The same setting as the previous field, under the name that Kafka's consumer uses.
     #[serde(rename = "enable.auto.commit")]
     commits_as_kafka: SettingText,
     #[serde(rename = "auto.commit.interval.ms")]

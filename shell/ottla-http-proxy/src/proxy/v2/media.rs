@@ -4,7 +4,7 @@ use ottla_http_records::payload::PayloadFormat;
 
 pub(super) const V2: &str = "application/vnd.kafka.v2+json";
 
-/// In the order of [`PayloadFormat::ALL`].
+/// The media types for bodies with records, in the order of [`PayloadFormat::ALL`].
 pub(super) const WITH_RECORDS: [&str; 6] = [
     "application/vnd.kafka.binary.v2+json",
     "application/vnd.kafka.json.v2+json",

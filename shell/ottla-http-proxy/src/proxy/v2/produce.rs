@@ -157,7 +157,7 @@ async fn schema_of(
         RecordPart::Key => one.key.is_some(),
         RecordPart::Value => one.value.is_some(),
     };
-    // Clients in languages without null send these for "none".
+    // Treat an id of 0 or less, and an empty schema text, as absent, because clients in languages without null send those.
     let id = given(id).filter(|id| *id > 0);
     let text = text.as_ref().filter(|text| !text.is_empty());
     let name = part.name();

@@ -1,4 +1,4 @@
-//! The cluster and its brokers.
+//! The routes of the REST proxy's API v3 that describe the cluster and its brokers.
 
 use ottla_http::answer::{self, HttpResponse, JSON};
 use ottla_http::call::HttpCall;

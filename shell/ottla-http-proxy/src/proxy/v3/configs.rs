@@ -1,4 +1,5 @@
-//! The settings of a topic, of a broker, and the defaults for all brokers. The path tells which.
+//! The routes of the REST proxy's API v3 for the settings of a topic, of a broker, and the defaults for all brokers. The URL path
+//! says which of them is meant.
 
 use std::io;
 

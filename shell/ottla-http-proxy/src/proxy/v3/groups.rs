@@ -1,4 +1,4 @@
-//! Consumer groups, their members and their lag.
+//! The routes of the REST proxy's API v3 for consumer groups, their members and their lag.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

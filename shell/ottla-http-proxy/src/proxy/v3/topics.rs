@@ -1,4 +1,4 @@
-//! Topics and their partitions.
+//! The routes of the REST proxy's API v3 for topics and their partitions.
 
 use std::collections::BTreeMap;
 
@@ -118,7 +118,7 @@ pub(super) async fn create(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     check_counts(&topic)?;
     let validate_only = given(body.validate_only).unwrap_or(false);
     cluster.admin.create_topic(&topic, validate_only).await?;
-    // The caller may lack the right to describe its new topic.
+    // Read the new topic from this node's metadata, because the caller may lack the permission to describe it.
     let image = cluster.call.node()?.gateway.image();
     let created =
         image.topics.get(&topic.name).map(|one| (one.partitions.len(), one.replication_factor()));
