@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::link;
 
-/// The most characters of a name that a page shows. Links, JSON and CSV have the whole name.
+/// The maximum number of characters of a name that a page shows. Links, JSON and CSV have the whole name.
 const SHOWN_MAX: usize = 300;
 
 /// A name that a client has chosen, prepared for display. Invisible characters are written as escapes.
@@ -18,7 +18,7 @@ impl DisplayName {
         DisplayName(name.to_owned())
     }
 
-    /// The value for a hidden field. HTML would change line ends and zero bytes.
+    /// Percent-encodes the name for a hidden form field, because HTML would change line ends and zero bytes.
     pub fn field(&self) -> String {
         link::escaped(&self.0)
     }
@@ -36,7 +36,8 @@ impl Display for DisplayName {
         }
         let mut previous = ' ';
         for (at, one) in self.0.char_indices().take(SHOWN_MAX) {
-            // A browser drops a space at an end, and shows several as one.
+            // A browser drops a space at the start or end of a text, and shows several spaces as one, so such spaces are written as
+            // escapes.
             let is_lost = one == ' ' && (previous == ' ' || at + 1 == self.0.len());
             let is_layout = matches!(one, '\u{200b}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}');
             match one {

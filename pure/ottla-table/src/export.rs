@@ -3,6 +3,8 @@
 //!
 //! Loading such a file must give the same records again. A cell cannot tell null from a missing field, or a list from a text that
 //! looks like one. So the last column has the JSON of each cell that the loader would misread, if there are any.
+//!
+//! A "part" of a record is its key or its value. The "loader" is the code in `load` that reads such a file back.
 
 use std::collections::BTreeMap;
 
@@ -25,10 +27,10 @@ pub const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// The column with the JSON of the cells that do not show their value exactly. It is an object whose names are those of
 /// columns. `key_text` and `value_text` have the text of a whole part, or null for a tombstone.
 pub(crate) const EXACT_COLUMN: &str = "exact_json";
-/// The most columns that Excel and LibreOffice support.
+/// The maximum number of columns that Excel and LibreOffice support.
 const COLUMNS_MAX: usize = 16_384;
 const NAMES_BYTES_MAX: usize = 4 << 20;
-/// A deeper object stays JSON in one cell.
+/// The maximum depth to which nested objects are split into columns. A deeper object stays JSON in one cell.
 const DEPTH_MAX: usize = 16;
 
 #[derive(Debug, Default)]
@@ -50,7 +52,7 @@ pub struct ExportColumns {
 enum ColumnScope {
     #[default]
     All,
-    /// Only the fields inside of keys and values.
+    /// The export has columns only for the fields inside keys and values.
     Fields,
     Chosen,
 }
@@ -71,12 +73,12 @@ impl ExportColumns {
         ExportColumns::named(ColumnScope::All, &place[usize::from(!has_topic)..])
     }
 
-    /// For a file that has other columns for the whole key and value.
+    /// Creates columns only for the fields inside keys and values, for a file that has other columns for the whole key and value.
     pub fn fields() -> ExportColumns {
         ExportColumns::named(ColumnScope::Fields, &[])
     }
 
-    /// Only these columns, which need no first pass.
+    /// Creates exactly the named columns. The caller then needs no first pass over the records.
     ///
     /// # Errors
     /// No record can have such a column.
@@ -151,7 +153,8 @@ impl ExportColumns {
         &self.unseen_fields
     }
 
-    /// Ends the first pass. The key comes before the value and the headers, each with its fields in the order of the records.
+    /// Ends the first pass and sorts the columns: the key, then the value, then the headers. The fields of each keep the order in
+    /// which the records had them.
     pub fn sort(&mut self) {
         let rank = |name: &String| {
             ["key", "value", "headers"].iter().position(|part| name.starts_with(part))
@@ -165,7 +168,7 @@ impl ExportColumns {
         self.names.is_empty()
     }
 
-    /// With its line end.
+    /// Returns the header line of the CSV file, including its line end.
     pub fn header(&self) -> String {
         let is_plain =
             |name: &str| name.chars().all(|one| one.is_alphanumeric() || "._".contains(one));
@@ -174,7 +177,7 @@ impl ExportColumns {
         }))
     }
 
-    /// With its line end.
+    /// Returns the CSV line of a record, including its line end.
     ///
     /// # Errors
     /// The record has a field that the first pass has not seen, or bytes where a chosen column takes only text.
@@ -245,7 +248,8 @@ impl ExportColumns {
         texts
     }
 
-    /// Whether `key` is chosen where the cell is `key_base64`, and the like. The chosen cell would stay empty.
+    /// Whether `name` is a base64 cell such as `key_base64`, while the user has chosen the text column `key`. The chosen column
+    /// would then stay empty for this record.
     fn has_only_text_for(&self, name: &str) -> bool {
         let Some((part @ ("key" | "value" | "headers"), rest)) = name.split_once("_base64") else {
             return false;
@@ -276,7 +280,8 @@ impl ColumnScope {
             (ColumnScope::All, CellSource::Text(text)) if cell::is_changed(text) => {
                 Some(json::quoted(text))
             }
-            // Such a file is loaded from the columns with the whole key and value.
+            // A file with this scope is loaded from its other columns, which have the whole key and value. So only their exact text
+            // is needed.
             (ColumnScope::Fields, CellSource::Exact(json))
                 if matches!(name, "key_text" | "value_text") && json != "null" =>
             {
@@ -304,7 +309,7 @@ type CellVisitor<'a> = &'a mut dyn FnMut(&str, CellSource<'_>);
 fn visit(record: &RecordView<'_>, with_objects: bool, each: CellVisitor<'_>) {
     visit_part("key", record.key, with_objects, each);
     visit_part("value", record.value, with_objects, each);
-    // A name may repeat. Its values then share a cell, as a list.
+    // A header name may repeat in a record. Its values then share one cell, as a list.
     let mut headers = BTreeMap::<String, Vec<Option<String>>>::new();
     for (name, value) in record.headers {
         let bytes = value.unwrap_or_default();
@@ -378,7 +383,8 @@ fn visit_json(
 
 /// `a.b` is the field `b` of `a`, and `a["b.c"]` its field `b.c`.
 fn push_name(path: &mut String, name: &str) {
-    // The loader trims the names of a header, and removes the apostrophes that escape formulas.
+    // Such a name is written in brackets and quotes, because the loader splits column names at dots and brackets, trims them, and
+    // removes the apostrophes that escape formulas.
     if name.is_empty()
         || name.contains(['.', '['])
         || name.trim_end() != name

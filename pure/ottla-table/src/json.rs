@@ -20,7 +20,7 @@ pub(crate) fn member<'a>(json: &'a str, name: &str) -> Option<&'a str> {
         .then_some(found)?
 }
 
-/// Looks only at the first character.
+/// Whether the JSON is an object. It checks only the first character.
 pub(crate) fn is_object(json: &str) -> bool {
     json.trim_ascii_start().starts_with('{')
 }
@@ -133,7 +133,7 @@ pub(crate) struct StringTracker {
 }
 
 impl StringTracker {
-    /// Whether the byte belongs to a string, with its quotes.
+    /// Advances by one byte, and returns whether that byte belongs to a string. The quotes count as part of the string.
     pub(crate) fn takes(&mut self, byte: u8) -> bool {
         let was_inside = self.is_inside;
         match byte {

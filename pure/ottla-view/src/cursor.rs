@@ -1,4 +1,6 @@
-//! A reader that first gets all current records of a view, and then each change.
+//! A reader that first gets all current records of a view, and then each change. A view is an in-memory table with the latest
+//! record of each key of a compacted topic. Its "changelog" lists the entries in the order in which they changed, and each change
+//! has a sequence number.
 //!
 //! The changelog has only the newest entry of each key. So a slow reader skips the values in between, and costs no memory. But each
 //! write moves its key to the end of the changelog, and a reader that never gets there would never see the busiest keys. So the
@@ -10,11 +12,11 @@ use crate::view::KeyView;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeCursor {
-    /// The last change when the reader began. The reader has never seen a key that was deleted before.
+    /// The number of the view's last change when the reader began. The reader has never seen a key that was deleted before that.
     began_at: u64,
     /// The reader has all values up to this change, or newer ones of the same keys.
     values_through: u64,
-    /// The same for deletions. It is ahead only during a scan.
+    /// The reader has all deletions up to this change. It is ahead of `values_through` only during a scan.
     deletions_through: u64,
     scan: Option<KeyScan>,
     has_scanned: bool,
@@ -70,7 +72,8 @@ impl ChangeCursor {
         if view.forgotten_through > self.deletions_through {
             return Err(CursorExpired);
         }
-        // A scan visits all keys. It begins only after so many entries that this cost is a small multiple of sending them.
+        // A scan visits all keys, so it is expensive. It begins only after the lagging reader has taken so many entries that the
+        // scan costs a small multiple of sending those.
         if self.scan.is_none() && self.taken_while_lagging > (view.len() / 64).max(LAG_MIN) {
             self.scan = Some(KeyScan { through: view.last_change(), after: None });
         }
@@ -89,7 +92,7 @@ impl ChangeCursor {
         Ok(is_current)
     }
 
-    /// With `scan_end`, it reads only the deletions up to that change.
+    /// Reads entries in the order of their changes. With `scan_end`, it reads only the deletions up to that change.
     fn read_changelog(
         &mut self,
         view: &KeyView,
@@ -140,6 +143,7 @@ impl ChangeCursor {
     }
 }
 
-/// The most entries that one read visits, so that a reader of few keys does not lock the view while it skips all others.
+/// The maximum number of entries that one read visits, so that a reader of few keys does not lock the view for long while it skips
+/// all others.
 const VISITED_MAX: usize = 10_000;
 const LAG_MIN: usize = 256;

@@ -1,4 +1,5 @@
-//! The schemas of records, from the registry.
+//! Finds schemas in the registry: those that stored records name, for decoding, and those that a produce request names, for
+//! encoding.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub struct RecordSchemas {
 }
 
 impl RecordSchemas {
-    /// It finds the schemas that every reader of a record's topic may see.
+    /// Creates a finder for the schemas that every reader of a record's topic may see.
     pub fn of(node: &StartedNode) -> HttpResult<RecordSchemas> {
         Ok(RecordSchemas {
             finder: SchemaFinder::new(node)?,
@@ -72,7 +73,7 @@ impl<'a> WriterSchemas<'a> {
         WriterSchemas { call, found: BTreeMap::new(), record_names: BTreeMap::new() }
     }
 
-    /// With a `format`, a schema of another one is refused.
+    /// Finds the schema for writing records to a subject. If `format` is given, a schema of another format is rejected.
     pub async fn find(
         &mut self,
         subject: &str,
@@ -135,7 +136,7 @@ impl<'a> WriterSchemas<'a> {
         self.call.require(operation, AclResourceType::Topic, subject.topic()).map(|()| subject)
     }
 
-    /// Returns the version.
+    /// Registers a schema, and returns its version.
     async fn register(
         &self,
         subject: &Subject,
@@ -176,7 +177,7 @@ fn version_in_any_context(
     })
 }
 
-/// A schema of a request, which has no references.
+/// Parses a schema text from a request. Such a schema has no references.
 pub async fn parse(call: &HttpCall, format: SchemaFormat, text: &str) -> HttpResult<ParsedSchema> {
     let registry = call.node()?.schemas()?;
     let _place = registry.place_of(format!("{:?}", call.caller)).await?;

@@ -1,4 +1,4 @@
-//! The moves of the balancer, each with its reason.
+//! The console's page for the partition balancer: the replica moves that it plans, each with its reason.
 
 use askama::Template;
 use serde::Serialize;
@@ -15,7 +15,7 @@ pub struct BalancePage {
     pub has_planned: bool,
     /// Sentences that explain why the balancer postpones some of its goals.
     pub waits: Vec<String>,
-    /// The first few hundred moves that the user may see. The obstacles are limited in the same way.
+    /// The first few hundred moves that the user may see. The list of obstacles is limited in the same way.
     pub moves: Vec<BalanceMoveLine>,
     pub moves_total: usize,
     pub hindrances: Vec<String>,
@@ -29,14 +29,15 @@ pub struct BalanceMoveLine {
     pub is_under_way: bool,
     pub from: Vec<i32>,
     pub to: Vec<i32>,
-    /// Each as `BROKER:PATH`.
+    /// The log directories, each written as `BROKER:PATH`.
     pub directories: Vec<String>,
     pub bytes: DisplayBytes,
     pub reason: String,
 }
 
 impl BalanceMoveLine {
-    /// The brokers of `to`, each with the tone of its badge.
+    /// Returns the target brokers of the move, each with the CSS class of its badge. Brokers that get a new replica are
+    /// highlighted.
     fn targets(&self) -> Vec<(i32, &'static str)> {
         self.to.iter().map(|id| (*id, if self.from.contains(id) { "" } else { "info" })).collect()
     }

@@ -1,4 +1,5 @@
-//! The waits of produce and fetch requests, each with its likely fix.
+//! The page that shows where produce and fetch requests spend their time. Each "wait" is one such place, and comes with its likely
+//! fix.
 
 use askama::Template;
 use serde::Serialize;
@@ -10,11 +11,11 @@ use crate::shown::{DisplayCount, span};
 #[derive(Template, Serialize, Default)]
 #[template(path = "waits.html")]
 pub struct WaitsPage {
-    /// The time that the numbers cover.
+    /// The length of the period that the numbers cover, in seconds.
     pub seconds: f64,
     /// Sentences about brokers whose numbers are missing.
     pub gaps: Vec<String>,
-    /// Produce and fetch. Empty until there are two readings.
+    /// One panel for produce requests and one for fetch requests. It is empty until the brokers' counters have been read twice.
     pub panels: Vec<WaitPanel>,
 }
 
@@ -22,7 +23,7 @@ pub struct WaitsPage {
 pub struct WaitPanel {
     pub name: &'static str,
     pub requests: DisplayCount,
-    /// The longest comes first.
+    /// The places where the requests wait, with the longest wait first.
     pub waits: Vec<WaitLine>,
 }
 
@@ -30,7 +31,7 @@ pub struct WaitPanel {
 pub struct WaitLine {
     pub wait: &'static str,
     pub node: Option<i32>,
-    /// From 0 to 1.
+    /// This wait's share of the total time, from 0 to 1.
     pub share: f64,
     pub request_ms: Option<f64>,
     /// The advice. Commands in it are between backticks.

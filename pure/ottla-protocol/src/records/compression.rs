@@ -81,7 +81,8 @@ pub fn decompress(
     }
 }
 
-/// Decompresses batches that are read once. It keeps its memory for the next batch: new pages cost more than lz4 does.
+/// Decompresses batches that are read once. It keeps its buffer for the next batch, because getting new memory pages takes longer
+/// than lz4 decompression.
 #[derive(Default)]
 pub struct Unpacker {
     /// Reused for each batch. Only its first bytes belong to the last batch.
@@ -90,7 +91,7 @@ pub struct Unpacker {
 }
 
 impl Unpacker {
-    /// Memory beyond this many bytes is freed after each batch.
+    /// The maximum size of the buffer that is kept between batches. A larger one is freed after its batch.
     const KEPT_MAX: usize = 4 << 20;
 
     /// Like [`decompress`], but lends the bytes to `read`.
@@ -125,7 +126,7 @@ impl Unpacker {
     }
 }
 
-/// The bytes of `buffer` up to `end`. It grows if it is shorter.
+/// Returns the first `end` bytes of `buffer`, and first extends the buffer if it is shorter.
 fn up_to(buffer: &mut Vec<u8>, end: usize) -> &mut [u8] {
     if buffer.len() < end {
         buffer.resize(end, 0);

@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use super::{IssuerKeys, decode64, encode64};
 use crate::LoginRefusal::{self, Token};
 
-/// The default of `sasl.server.max.receive.size`.
+/// The maximum size of a token. It equals the default of `sasl.server.max.receive.size`.
 pub const TOKEN_BYTES_MAX: usize = 512 << 10;
 const USER_BYTES_MAX: usize = 1024;
-/// The limits of JSON values in the header and in the claims, because parsed JSON is far larger than its text.
+/// The maximum number of JSON values in a token's header and in its claims, because parsed JSON is far larger than its text.
 const HEADER_VALUES_MAX: usize = 32;
 const CLAIM_VALUES_MAX: usize = 32 << 10;
 const NO_JWT: LoginRefusal = Token("is not a JSON web token");
@@ -17,7 +17,7 @@ const NO_JWT: LoginRefusal = Token("is not a JSON web token");
 /// A token that nobody has checked yet.
 pub struct WebToken<'a> {
     header: Value,
-    /// Header and claims as they were sent.
+    /// The encoded header and claims exactly as they were sent. The signature covers this text.
     signed: &'a str,
     claims: &'a str,
     signature: Vec<u8>,
@@ -26,9 +26,9 @@ pub struct WebToken<'a> {
 /// The claims that a server requires of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimRules {
-    /// `None` accepts every issuer.
+    /// The issuer that a token must name. `None` accepts every issuer.
     pub issuer: Option<String>,
-    /// A token must name one of them. An empty list accepts every audience.
+    /// The accepted audiences, of which a token must name at least one. An empty list accepts every audience.
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub user_claim: String,
@@ -75,7 +75,7 @@ impl<'a> WebToken<'a> {
         rules.check(&claims, now_ms)
     }
 
-    /// Whether newer keys of the issuer might accept a signature that these refuse.
+    /// Whether none of `keys` verifies the token's signature, so that reloading the issuer's keys might help.
     pub fn needs_other_key(&self, keys: &IssuerKeys) -> bool {
         !self.signature.is_empty() && self.check_signature(keys).is_err()
     }

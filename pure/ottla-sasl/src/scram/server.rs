@@ -6,9 +6,9 @@ use super::mechanism::ScramMechanism;
 use super::{ScramKeys, decode64, encode64, value_of};
 use crate::LoginRefusal;
 
-/// Longest name of a user.
+/// The maximum length of a user name, in bytes.
 const USER_MAX: usize = 1024;
-/// Longest message. The server holds copies of its parts until the login ends.
+/// The maximum length of a message, in bytes. The server keeps copies of a message's parts until the login ends.
 const MESSAGE_MAX: usize = 8 << 10;
 
 /// The client's first message.
@@ -19,11 +19,11 @@ pub struct ClientFirst {
     /// The client logs in with a delegation token.
     pub is_token: bool,
     nonce: String,
-    /// The message without the header for channel bindings.
+    /// The message without its GS2 header, which RFC 5802 calls `client-first-message-bare`.
     bare: String,
 }
 
-/// The server's first message, and what is needed to check the answer.
+/// The server's first message, and the state that is needed to check the client's reply.
 #[derive(Debug)]
 pub struct Challenge {
     mechanism: ScramMechanism,
@@ -101,7 +101,8 @@ impl Challenge {
             text.rsplit_once(",p=").ok_or(LoginRefusal::Malformed("no proof of the password"))?;
         let proof = decode64(proof).ok_or(LoginRefusal::Malformed("the proof is not base64"))?;
         let mut attributes = unproven.split(',');
-        // Clients without a channel binding send any of several values here. None has a meaning.
+        // The channel binding attribute must be present, but its value is ignored, because clients without a channel binding send
+        // several different values.
         value_of(attributes.next(), "c").ok_or(LoginRefusal::Malformed("no channel binding"))?;
         let nonce = value_of(attributes.next(), "r").ok_or(LoginRefusal::Malformed("no nonce"))?;
         if !nonce.ends_with(&self.nonce) {

@@ -2,7 +2,7 @@
 
 use super::program::{CountedPattern, OpsLeft, OutOfSteps, PatternOp, is_edge};
 
-/// The most choice points and saved slot values on the backtracking stack.
+/// The maximum number of choice points and saved slot values on the backtracking stack.
 const TRAIL_MAX: usize = 1 << 20;
 const UNSET: usize = usize::MAX;
 
@@ -37,7 +37,8 @@ enum TrailMark {
 }
 
 impl TrialSearch<'_> {
-    /// The end of the first match of a program that begins at `at`. Its other choices are then dropped.
+    /// Runs a program from position `at`, and returns the end of its first match. The remaining alternatives of that run are then
+    /// dropped.
     fn run(&mut self, number: u32, mut at: usize) -> Result<Option<usize>, OutOfSteps> {
         let (pattern, floor, mut place) = (self.pattern, self.trail.len(), 0);
         let program = &pattern.programs[number as usize];
@@ -101,7 +102,8 @@ impl TrialSearch<'_> {
         None
     }
 
-    /// Reads the text of a group once more. As in JavaScript, a group that has not matched is empty.
+    /// Matches a back-reference: the text that `group` has captured must occur again at `at`. As in JavaScript, a group that has
+    /// not matched counts as empty.
     fn again(
         &mut self,
         number: u32,

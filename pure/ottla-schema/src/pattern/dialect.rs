@@ -4,14 +4,15 @@ use std::fmt::Write as _;
 
 use ottla_pattern::cursor::{PatternCursor as _, by_number};
 
-/// Most classes inside each other.
+/// The maximum nesting depth of character classes.
 const CLASS_DEPTH_MAX: usize = 32;
 const NO_CHARACTER: &str = r"[^\x{0}-\x{10ffff}]";
 const SPACES: &str =
     r"\t-\r\x20\xa0\x{1680}\x{2000}-\x{200a}\x{2028}\x{2029}\x{202f}\x{205f}\x{3000}\x{feff}";
 const BLANKS: &str = r"\t\x20\xa0\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}";
 
-/// In Java a `[` inside a class begins another class. If that leaves a class open, the pattern is JavaScript's.
+/// Translates a pattern. It is first read as Java's, where a `[` inside a class begins a nested class. If that leaves a class open,
+/// it is read as JavaScript's.
 pub(super) fn translate(pattern: &str) -> Result<String, &'static str> {
     let read = |nests_classes| DialectReader { rest: pattern, nests_classes }.all();
     read(true).or_else(|_| read(false))
@@ -187,7 +188,8 @@ impl DialectReader<'_> {
     }
 }
 
-/// No string has a lone surrogate, so a range loses those at its ends.
+/// Appends a range of code points to a class. Surrogates at the ends of the range are dropped, because no string contains a lone
+/// surrogate.
 fn put_range(items: &mut String, first: u32, last: u32) {
     let first = char::from_u32(first).unwrap_or('\u{e000}');
     let last = char::from_u32(last).unwrap_or('\u{d7ff}');

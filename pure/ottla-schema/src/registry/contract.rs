@@ -1,4 +1,5 @@
-//! Metadata and rules of a schema. The registry stores them, and clients carry the rules out.
+//! The metadata and the rules of a schema, which Confluent calls a data contract. The registry only stores them, and clients run
+//! the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,7 +97,7 @@ impl ContractRules {
         self.all().any(|rule| rule.executor.as_deref() == Some(name))
     }
 
-    /// Clients skip or fail on a rule that is in the wrong list.
+    /// Checks that each rule is valid for the list that it is in, because clients skip a rule in the wrong list, or fail on it.
     pub(super) fn check(&self) -> Result<(), RegistryError> {
         let (migrating, others) =
             (["UPGRADE", "DOWNGRADE", "UPDOWN"], ["WRITE", "READ", "WRITEREAD"]);
@@ -134,7 +135,8 @@ impl ContractRules {
 }
 
 impl ContractRule {
-    /// The last of `modes` has two directions, and an action for each.
+    /// Returns what is wrong with this rule, if anything. `modes` are the modes that its list allows. Only the last of them covers
+    /// two directions, and so may have two actions.
     fn fault(&self, modes: [&str; 3]) -> Option<String> {
         let mode = self.mode.as_deref().unwrap_or("WRITEREAD");
         let is_name = self.name.chars().count() <= RULE_NAME_MAX

@@ -11,14 +11,15 @@ use crate::ParsedSchema;
 /// The property by which Confluent's clients tell versions of the same text apart.
 pub(super) const VERSION_PROPERTY: &str = "confluent:version";
 
-/// A parsed draft.
+/// A schema that a client has sent, parsed and ready to be compared with the stored versions.
 pub(super) struct SchemaCandidate {
     pub(super) parsed: ParsedSchema,
     pub(super) schema: StoredSchema,
     pub(super) is_normalized: bool,
     /// The digest of the text.
     pub(super) form: SchemaGuid,
-    /// For a Protobuf descriptor: the digest of its text with `map<K, V>`, which Ottla 0.3 has stored, if that may match.
+    /// For a Protobuf descriptor, the digest of its text with the maps written as `map<K, V>`, because Ottla 0.3 stored that form.
+    /// `None` if that form must not match.
     pub(super) short_form: Option<SchemaGuid>,
 }
 
@@ -79,7 +80,8 @@ impl SchemaCandidate {
             }
     }
 
-    /// Whether type, metadata and rules are the same. Serializers send no metadata and no rules: that matches any.
+    /// Whether a stored schema has the same type, metadata and rules. If the client has sent no metadata or no rules, as
+    /// serializers do, any stored ones match.
     fn has_contract_of(&self, known: &StoredSchema) -> bool {
         let own = &self.schema;
         let unversioned = |metadata: &Option<Box<ContractMetadata>>| {

@@ -12,8 +12,8 @@ use super::settings::SubjectSettings;
 use super::stored::{SchemaGuid, SchemaReference, StoredSchema};
 use super::subject::Subject;
 
-/// The records that carry out a change, and its answer. The records must be appended together, directly after those that were
-/// replayed.
+/// The `_schemas` records that carry out a change, and the reply for the client. The records must be appended together, directly
+/// after those that were replayed.
 #[derive(Debug)]
 pub struct RegistryChange<T> {
     pub records: Vec<RegistryRecord>,
@@ -36,11 +36,13 @@ pub(super) enum EntryKey {
     DeleteSubject(Subject),
     ClearSubject(Subject),
     Context(String),
-    /// Ottla's own record: the highest ids that were given, where their schemas are gone.
+    /// A record that only Ottla writes. It stores the highest assigned schema id of each context in which that id's schema has been
+    /// deleted.
     HighestIds,
 }
 
-/// Other registries skip this key as a NOOP. The space keeps their own NOOPs from compacting it away.
+/// The key of Ottla's `HighestIds` record. Other registries skip it as a NOOP. Its extra space makes it differ from their own NOOP
+/// key, so that compaction does not replace it with one of theirs.
 const HIGHEST_IDS: &[u8] = br#"{"keytype":"NOOP", "magic":0}"#;
 pub(super) const TENANT: &str = "default";
 const AVRO: &str = "AVRO";
@@ -192,7 +194,7 @@ pub(super) struct ContextJson<'a> {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct HighestIdsJson {
-    /// By context.
+    /// The highest assigned schema id of each context.
     pub(super) highest_ids: BTreeMap<String, i32>,
 }
 

@@ -6,7 +6,7 @@ use cel::{ExecutionError, ParseErrors};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FilterSyntaxError {
-    /// In characters, from 1. A line break counts as one.
+    /// The column of the mistake, counted in characters from 1. A line break counts as one character.
     pub column: usize,
     pub reason: String,
     /// The filter in one line.
@@ -14,7 +14,7 @@ pub struct FilterSyntaxError {
 }
 
 impl FilterSyntaxError {
-    /// `at` counts bytes.
+    /// Creates an error for the byte offset `at` in the filter's text.
     pub(super) fn new(text: &str, at: usize, reason: impl Into<String>) -> FilterSyntaxError {
         let column = text[..text.floor_char_boundary(at)].chars().count() + 1;
         FilterSyntaxError {
@@ -24,7 +24,8 @@ impl FilterSyntaxError {
         }
     }
 
-    /// The parser lists the tokens of its grammar. A person needs the character that is wrong, and the usual fix.
+    /// Turns a parser error into a readable one. The parser lists the tokens of its grammar, but a person needs the wrong character
+    /// and the usual fix.
     pub(super) fn of_syntax(text: &str, errors: &ParseErrors) -> FilterSyntaxError {
         let Some(first) = errors.errors.first() else {
             return Self::new(text, 0, "this is not CEL");

@@ -34,7 +34,7 @@ const PAUSE_PER_RECORD: Duration = Duration::from_millis(5);
 const FAULT_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<HttpResponse> {
-    // A client of its own, because its fetches wait and would hold up the caller's other requests.
+    // Use a separate client, because the stream's fetches wait for new records and would delay the caller's other requests.
     let client = ottla_on_os::client_of(&call.node()?.gateway, &call.caller);
     let query = RecordQuery::of(Arc::new(call))?;
     let ends = query::read_position(form.text("ends"))?;
@@ -51,7 +51,7 @@ pub(super) fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<HttpRespon
 
 struct LiveTail {
     query: Arc<RecordQuery>,
-    /// The browser has had all records before these offsets.
+    /// The browser has already been sent all records before these offsets.
     ends: TopicPosition,
     client: Client<OsEnv>,
     /// Long-polling fetches, one per leader. Each completes with its leader's id when that leader has new records.
@@ -78,7 +78,7 @@ impl LiveTail {
             self.watch(leaders, partitions);
             match call.env.timeout(WAIT_MAX, self.waiting.next()).await {
                 Ok(Some(leader)) => self.watched.retain(|other| *other != leader),
-                // No partition has a leader.
+                // There is no fetch to wait for, because no partition has a leader.
                 Ok(None) => call.env.sleep(WAIT_MAX).await,
                 Err(_) => {}
             }
@@ -110,7 +110,8 @@ impl LiveTail {
         while !list::gather(&self.query, &mut scan, &mut records, (KEPT_MAX, REPORT_EVERY)).await? {
         }
         let next = self.ends.clone().into_iter().chain(scan.position()).collect();
-        // A partition that has failed is read again from its old end, unless the browser gets some of its records.
+        // A partition that has failed is read again from its previous end offset in the next step, unless this step sends some of
+        // its records to the browser.
         let is_passed = |index: &i32| {
             !scan.faults.contains_key(index)
                 || records.lines.iter().any(|line| line.partition == *index)

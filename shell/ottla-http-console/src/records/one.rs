@@ -19,11 +19,11 @@ use crate::frame;
 use crate::leaders::TopicLeaders;
 
 const HEADERS_MAX: usize = 200;
-/// A browser cannot edit a larger record with ease.
+/// The maximum size of a record that the resend form offers, because a larger one is hard to edit in a browser.
 const EDITED_BYTES_MAX: usize = 200_000;
 const PARTS: [RecordPart; 2] = [RecordPart::Key, RecordPart::Value];
 
-/// The record of the path, also if its transaction is open or aborted.
+/// Reads the record that the URL names, even if its transaction is open or aborted.
 pub(super) async fn of_path(call: &HttpCall) -> HttpResult<StoredRecord> {
     let partition = topics::of_path(call)?.partition_of_path(call)?.partition;
     let text = call.parameter("offset");
@@ -88,7 +88,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
     query::offload_if_large(&call, record, fill).await
 }
 
-/// Unless the user edits them, these fields give the same record again.
+/// Returns the fields of the resend form. Unless the user edits them, they produce the same record again.
 async fn form_fields(
     call: &HttpCall,
     record: &StoredRecord,
@@ -113,7 +113,7 @@ async fn form_fields(
             (_, Some(reading)) => {
                 (if is_key { reading.json } else { payload::indented(&reading.json) }, "schema")
             }
-            // A browser changes carriage returns in a field.
+            // A text with carriage returns cannot be offered as text, because a browser changes them in a form field.
             (Some(bytes), None) => {
                 match if is_key { send::one_line(bytes) } else { payload::readable(bytes) } {
                     Some(text) if !text.contains('\r') => (text.to_owned(), "text"),

@@ -1,4 +1,4 @@
-//! Sends the records of a form, and writes the command that sends the same.
+//! Produces the records that a user has typed into the console's form, and builds the `ottla produce` command that does the same.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,14 +30,15 @@ pub(super) enum TypedFormat {
     Text,
     Hex,
     Null,
-    /// With the subject and version as the user has written them.
+    /// The text is JSON that is encoded with this schema. The string is the subject and version as the user has written them.
     Schema(WriterSchema, String),
 }
 
 /// A key or a value.
 pub(super) struct TypedPayload {
     pub(super) sent: Option<Bytes>,
-    /// For `ottla produce`, which applies a schema itself.
+    /// The key or value for the equivalent `ottla produce` command. It is not encoded with the schema, because the command does
+    /// that itself.
     typed: Option<Bytes>,
 }
 
@@ -114,7 +115,8 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
     }))
 }
 
-/// The defaults of a schema can make the values far larger than their texts.
+/// Converts the form's values to bytes, within a memory limit, because a schema's defaults can make them far larger than their
+/// texts.
 async fn read_values(
     work: &HttpWork,
     format: &TypedFormat,
@@ -232,7 +234,7 @@ impl TypedFormat {
                 let encoded = encoded.map_err(|reason| {
                     invalid_input(format!("the {part} does not fit {subject}: {reason}"))
                 })?;
-                // JSON has line breaks only between its tokens.
+                // Joining the lines is safe, because JSON can have line breaks only between its tokens.
                 let line: String = text.lines().map(str::trim).collect();
                 let sent = Some(framing::frame(*id, parsed.format(), path, &encoded).into());
                 return Ok(TypedPayload { sent, typed: Some(line.into()) });
@@ -242,7 +244,8 @@ impl TypedFormat {
     }
 }
 
-/// `name=value`, or for any other header `{"key":"name","hex":"00 ff"}`. Without `hex` its value is null.
+/// Parses a header line: `name=value`, or JSON such as `{"key":"name","hex":"00 ff"}` for any other header. Without `hex`, the
+/// header's value is null.
 fn read_header(line: &str) -> HttpResult<(Str, Option<Bytes>)> {
     let as_json = || {
         let fields: Value = serde_json::from_str(line).ok()?;
@@ -278,7 +281,7 @@ fn plain_header(name: &str, value: Option<&[u8]>) -> Option<String> {
     Some(format!("{name}={}", one_line(value?)?))
 }
 
-/// Text that a field of one line and a command line take unchanged.
+/// Returns the bytes as text if a one-line form field and a command line can carry them unchanged.
 pub(super) fn one_line(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes)
         .ok()

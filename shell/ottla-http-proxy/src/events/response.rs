@@ -88,7 +88,8 @@ fn wants_state(call: &HttpCall) -> bool {
     call.queries("from").next().as_deref() == Some(start::STATE)
 }
 
-/// Each topic comes with whether it is sent as state.
+/// Starts the event stream. Each topic has a flag that says whether the client gets its current keys (`from=state`) instead of its
+/// log.
 async fn serve(
     shared: Arc<SharedReaders>,
     call: HttpCall,
@@ -122,7 +123,8 @@ async fn serve(
     let streams = try_join_all(Vec::from_iter(topics.into_iter().enumerate().map(open))).await?;
     let mut response = answer::stream(MEDIA_TYPE, async move |sender| {
         let output = StreamOutput::new(node, sender, streams.len());
-        // An id without data: a browser that loses the stream before its first record still resumes here.
+        // Send an id without data first, so that a browser that loses the stream before its first record still resumes at this
+        // position.
         let mut writer = output.lock().await;
         for stream in &streams {
             if let TopicStream::Log(stream) = stream {
@@ -141,7 +143,7 @@ async fn serve(
         }
         Ok(())
     });
-    // nginx would collect the events.
+    // Without this header, nginx would buffer the events.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(response)
 }

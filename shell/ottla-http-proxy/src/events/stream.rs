@@ -1,5 +1,8 @@
 //! The records of one topic for one caller. A stream keeps only its position: a slow reader falls behind, and gets the same records
 //! later from the log.
+//!
+//! The "tail" is the reader of a topic's newest records that all streams share. A stream that is behind the tail reads its
+//! "backlog" with a consumer of its own.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -85,7 +88,7 @@ impl EventStream {
             self.changes.mark_unchanged();
             match tail.read(&mut next, PIECE_BYTES, |floors| self.covers(floors))? {
                 TailRead::Events(events) => {
-                    // The wait comes first: a backlog or another stream may have used up the caller's quota.
+                    // Wait for the quota before reading, because catching up or another stream may have used up the caller's quota.
                     let wait = self.node.gateway.count_fetched(&self.call.caller, 0);
                     if !wait.is_zero() {
                         self.node.env.sleep(wait).await;

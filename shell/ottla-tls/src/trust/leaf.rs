@@ -20,7 +20,7 @@ const DNS_NAME: u8 = 0x82;
 pub(super) struct LeafCopy<'a> {
     pub(super) original: X509Certificate<'a>,
     pub(super) copy: CertificateDer<'static>,
-    /// The parts of both that a signature covers.
+    /// The signed part (`tbsCertificate`) of the original certificate. The next field has that of the copy.
     original_body: &'a [u8],
     copied_body: Vec<u8>,
 }
@@ -61,7 +61,7 @@ fn copied_extensions(
     encoded: &[der::DerValue<'_>],
     host: Option<&str>,
 ) -> Option<Vec<u8>> {
-    // The map refuses an extension that appears twice.
+    // `extensions_map` fails if an extension appears twice, so this rejects such a certificate.
     original.extensions_map().ok().filter(|map| map.len() == encoded.len())?;
     let mut added = host.map(|host| der::encode(DNS_NAME, &[host.as_bytes()]));
     let names = |list: &[&[u8]]| {

@@ -27,7 +27,7 @@ const CONTENT_CHECKSUM: u8 = 0x04;
 const UNREADABLE: u8 = 0x03;
 /// Bit in a block's size: the block is not compressed.
 const STORED: u32 = 0x8000_0000;
-/// Bytes before a linked block that it may refer to.
+/// The number of earlier output bytes that a linked (not independent) block may refer to.
 const WINDOW: usize = 64 << 10;
 /// Highest compression ratio of a block.
 const RATIO_MAX: usize = 255;
@@ -103,7 +103,7 @@ fn unpack(
     decompress_into_with_dict(block, into, window).map_err(|_| corrupt())
 }
 
-/// Whether the frame's blocks refer to earlier ones. Reads only the header.
+/// Whether the frame's blocks are linked, which means that they refer to earlier blocks. It reads only the frame's header.
 pub(super) fn is_linked(frame: &[u8]) -> bool {
     frame.get(4).is_some_and(|flags| flags & INDEPENDENT == 0)
 }
@@ -111,7 +111,7 @@ pub(super) fn is_linked(frame: &[u8]) -> bool {
 /// The header of a frame.
 struct Lz4FrameHead {
     flags: u8,
-    /// Most bytes that a block can contain.
+    /// The maximum number of bytes that a block can contain.
     block_max: usize,
     /// Position of the first block.
     start: usize,

@@ -1,10 +1,10 @@
-//! The media types of version 2. They name the format of keys and values.
+//! The media types of the REST proxy's API v2. They name the format of keys and values.
 
 use ottla_http_records::payload::PayloadFormat;
 
 pub(super) const V2: &str = "application/vnd.kafka.v2+json";
 
-/// In the order of [`PayloadFormat::ALL`].
+/// The media types for bodies with records, in the order of [`PayloadFormat::ALL`].
 pub(super) const WITH_RECORDS: [&str; 6] = [
     "application/vnd.kafka.binary.v2+json",
     "application/vnd.kafka.json.v2+json",

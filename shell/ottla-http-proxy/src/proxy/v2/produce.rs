@@ -157,7 +157,7 @@ async fn schema_of(
         RecordPart::Key => one.key.is_some(),
         RecordPart::Value => one.value.is_some(),
     };
-    // Clients in languages without null send these for "none".
+    // Treat an id of 0 or less, and an empty schema text, as absent, because clients in languages without null send those.
     let id = given(id).filter(|id| *id > 0);
     let text = text.as_ref().filter(|text| !text.is_empty());
     let name = part.name();
@@ -187,7 +187,8 @@ async fn schema_of(
                 return Err(HttpError::new(42205, text));
             }
             Err(error) if error.status.is_server_error() => return Err(error),
-            // A text with references does not parse alone.
+            // The schemas are equal, or the text cannot be parsed alone, for example because it has references. Use the id in both
+            // cases.
             _ => {}
         }
     }

@@ -1,4 +1,5 @@
-//! The settings of a topic, of a broker, and the defaults for all brokers. The path tells which.
+//! The routes of the REST proxy's API v3 for the settings of a topic, of a broker, and the defaults for all brokers. The URL path
+//! says which of them is meant.
 
 use std::io;
 
@@ -170,7 +171,7 @@ pub(super) async fn alter(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     apply(&cluster, &changes(data)?, given(validate_only).unwrap_or(false)).await
 }
 
-/// Each topic is changed or refused by itself.
+/// Changes the settings of several topics. The change can succeed for some topics and fail for others.
 pub(super) async fn alter_topics(cluster: ClusterCall) -> HttpResult<HttpResponse> {
     let Posted(TopicsChangesBody { data, validate_only }) = cluster.call.json()?;
     let validate_only = given(validate_only).unwrap_or(false);
