@@ -1,4 +1,7 @@
 //! A recorded history of client events, indexed by partition and value for the checkers.
+//!
+//! A *value* is the unique content of one produced record, and a *place* is a partition. The *final read* reads every log from its
+//! beginning at the end of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +14,7 @@ use crate::names::{Name, NameTable};
 pub(crate) struct ValueSender {
     pub(crate) who: Name,
     pub(crate) nth: u32,
-    /// As the producer named it, possibly without a topic id.
+    /// The partition as the producer named it, possibly without a topic id.
     pub(crate) at: RecordPlace<Name>,
 }
 
@@ -26,14 +29,14 @@ pub(crate) struct SeenValue {
 /// Events of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
-    /// In order of time.
+    /// The acknowledged values, in order of time.
     pub(crate) acks: Vec<SeenValue>,
     pub(crate) reads: Vec<SeenValue>,
     /// The records that the final read of the whole log found, by offset and without duplicates.
     pub(crate) finals: Vec<(i64, Name)>,
     /// The start and end offset of the final read of the whole log, if the history has them.
     pub(crate) bounds: Option<(i64, i64)>,
-    /// Acknowledged deletions: time and first remaining offset. Both grow.
+    /// The acknowledged DeleteRecords requests, each with its time and the new log start offset. Both are ascending.
     pub(crate) deleted: Vec<(u64, i64)>,
     /// Highest offset of any attempted deletion.
     pub(crate) delete_attempted: i64,
@@ -46,7 +49,7 @@ pub(crate) struct ProducerPromises {
     pub(crate) is_ordered: bool,
 }
 
-/// Settings of a topic, for all of its ids.
+/// The settings of a topic that limit what the checkers may expect. They apply to every topic id that has had this name.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct TopicPromises {
     /// Number of newest offsets that retention must keep; `None` without retention.
@@ -58,10 +61,10 @@ pub(crate) struct TopicPromises {
 /// A history with everything that the checkers need.
 pub(crate) struct JudgedHistory<'a> {
     pub(crate) names: &'a NameTable,
-    /// In order of time. Every place has its topic id.
+    /// All events in order of time. Each partition in them has its topic id filled in.
     pub(crate) events: Vec<Event<Name>>,
     pub(crate) places: BTreeMap<RecordPlace<Name>, Facts>,
-    /// By value.
+    /// The sender of each value, indexed by the value's number.
     pub(crate) senders: Vec<Option<ValueSender>>,
     pub(crate) producers: BTreeMap<Name, ProducerPromises>,
     pub(crate) topics: BTreeMap<Name, TopicPromises>,

@@ -22,7 +22,7 @@ use crate::verdict::FoundViolations;
 
 type PromiseCheck = fn(&JudgedHistory<'_>, &mut FoundViolations);
 
-/// In the order in which violations are reported.
+/// The name and the checker of each promise, in the order in which violations are reported.
 pub(crate) const PROMISES: &[(&str, PromiseCheck)] = &[
     ("lost", lost::check),
     ("one_value", one_value::check),

@@ -1,4 +1,5 @@
-//! The events of a client history: requests, responses and settings. `S` is a string, or its number in a [`crate::History`].
+//! The events of a client history: requests, responses and settings. `S` is a string, or its number in a [`crate::History`]. In the
+//! events, `v` is a record's unique value, `o` an offset and `at` a partition.
 
 /// Topic and partition of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -36,9 +37,9 @@ pub enum What<S> {
     Send { at: RecordPlace<S>, v: S },
     /// The value was acknowledged at offset `o`, or -1 if the response had none.
     Ack { at: RecordPlace<S>, o: i64, v: S },
-    /// There was no response, or an unclear one: the value may be in the log.
+    /// The produce request got no response, or an ambiguous error, so the value may or may not be in the log.
     Fail { at: RecordPlace<S>, v: S },
-    /// An error that means that the value is not in the log and never will be.
+    /// The produce request got an error that means that the value is not in the log and never will be.
     Refused { at: RecordPlace<S>, v: S },
     /// A consumer got this record.
     Read { at: RecordPlace<S>, o: i64, v: S, since: u64 },
@@ -48,7 +49,7 @@ pub enum What<S> {
     Final { at: RecordPlace<S>, o: i64, v: S },
     /// The final read of a partition started at offset `start` and reached the end at `end`.
     End { at: RecordPlace<S>, start: i64, end: i64 },
-    /// Offset `o` will be committed.
+    /// The client is about to commit offset `o`.
     TryCommit { group: S, at: RecordPlace<S>, o: i64 },
     /// The commit was acknowledged.
     Commit { group: S, at: RecordPlace<S>, o: i64 },
@@ -60,7 +61,7 @@ pub enum What<S> {
     Assign { group: S, member: S, generation: i64, at: RecordPlace<S> },
     /// A member gives up a partition.
     Revoke { group: S, member: S, generation: i64, at: RecordPlace<S> },
-    /// Records below `o` will be deleted.
+    /// The client is about to send DeleteRecords for the records below `o`.
     TryDelete { at: RecordPlace<S>, o: i64 },
     /// DeleteRecords was acknowledged.
     Deleted { at: RecordPlace<S>, o: i64 },
@@ -68,7 +69,7 @@ pub enum What<S> {
     BeganAnew { at: RecordPlace<S>, o: i64 },
     /// The topic was created.
     TopicCreated { topic: S, id: S },
-    /// The topic will be deleted.
+    /// The client is about to delete the topic.
     TryDeleteTopic { topic: S, id: S },
     /// The deletion was acknowledged.
     TopicDeleted { topic: S, id: S },
@@ -88,7 +89,7 @@ pub enum What<S> {
 pub const UNKNOWN: u64 = 0;
 
 impl<S> RecordPlace<S> {
-    /// Converts the names.
+    /// Converts each string of the place with `f`.
     pub fn map<T>(self, f: &mut impl FnMut(S) -> T) -> RecordPlace<T> {
         RecordPlace { topic: f(self.topic), id: f(self.id), p: self.p }
     }
@@ -102,7 +103,7 @@ impl<'a> RecordPlace<&'a str> {
 }
 
 impl<S> What<S> {
-    /// Converts the names.
+    /// Converts each string of the event with `f`.
     pub fn map<T>(self, mut f: impl FnMut(S) -> T) -> What<T> {
         let f = &mut f;
         match self {

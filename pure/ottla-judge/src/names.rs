@@ -2,7 +2,7 @@
 
 use hashbrown::HashTable;
 
-/// Number of a text. 0 is the empty text.
+/// The number that stands for an interned string. 0 is the empty string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Name(pub(crate) u32);
 
@@ -48,7 +48,7 @@ impl NameTable {
     }
 }
 
-/// FNV-1a. The last step mixes the high bits, which the table uses.
+/// Hashes a string with FNV-1a. A last step mixes the high bits, because the hash table uses them.
 fn fnv(text: &str) -> u64 {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325, step);

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-/// Violations per promise that are described. All others are only counted.
+/// The maximum number of violations that are described for each promise (one of Kafka's guarantees). All others are only counted.
 const DESCRIBED_MAX: usize = 50;
 
-/// A broken promise.
+/// One violation of one of Kafka's guarantees, which this crate calls promises.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// Name of the checker.

@@ -9,31 +9,30 @@ use crate::offset::OffsetAndEpoch;
 use crate::replica::{Endpoint, NodeId};
 use crate::voters::VoterSet;
 
-/// Identifies a request until it is answered. The driver chooses it.
+/// Identifies an incoming request until the state machine has replied to it. The driver chooses the number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RaftToken(pub u64);
 
-/// An event.
+/// An input of the Raft state machine: a message from another replica, progress of the disk, or the passing of time.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RaftEvent {
-    /// Time has passed. The machine checks its timers.
+    /// Time has passed. The state machine checks its timers.
     Tick,
     /// A request of another replica. The driver has checked that it is for this cluster, topic and
     /// partition.
     Request { token: RaftToken, request: QuorumRequest },
     /// A response to the request that was sent with this `correlation`.
     Response { from: NodeId, correlation: u64, response: QuorumResponse },
-    /// The log up to `at` is on stable storage. The machine ignores reports from before a
-    /// [`RaftAction::Truncate`].
+    /// The log up to `at` is on stable storage. The state machine ignores reports from before a [`RaftAction::Truncate`].
     Durable { at: OffsetAndEpoch },
     /// The fetched snapshot is complete, checked and on stable storage. `voters` is the voter set in it.
     SnapshotInstalled { snapshot: OffsetAndEpoch, voters: Option<(i64, VoterSet)> },
     /// The fetched snapshot was damaged and has been discarded.
     SnapshotRefused { snapshot: OffsetAndEpoch },
-    /// The state machine wrote a snapshot, or the log was deleted up to `log_start`.
+    /// This node has written a snapshot of its metadata, or has deleted its log up to `log_start`.
     SnapshotTaken { snapshot: OffsetAndEpoch, log_start: i64 },
-    /// This node's state machine has applied all records below `offset`. The replica sends this offset in
-    /// its fetches (KIP-1166), so that the leader knows the progress of each node.
+    /// This node has applied all records below `offset` to its metadata image. The replica sends this offset in its fetches
+    /// (KIP-1166), so that the leader knows the progress of each node.
     Applied { offset: i64 },
     /// The cluster wants to change `kraft.version` to this level. `dry` only checks whether that is
     /// possible.
@@ -80,10 +79,10 @@ pub enum RaftAction {
     Reply { token: RaftToken, reply: ResponseStatus },
     /// Answer a Fetch or FetchSnapshot request.
     ReplyFetch { token: RaftToken, reply: FetchReply },
-    /// All records below the high watermark are committed. The state machine may apply them.
+    /// All records below the high watermark are committed. The node may apply them to its metadata image.
     Committed { high_watermark: i64 },
-    /// This voter started with an empty directory and may now take part in elections. Either no voter had any data (`is_founder`),
-    /// or it has caught up with the quorum.
+    /// This voter started with an empty directory and may now take part in elections. Either no voter had any data, so that a new
+    /// quorum begins (`is_founder`), or this voter has caught up with the quorum.
     Admitted { is_founder: bool },
     /// The leader changed. Requests for the controller go to the new one.
     LeaderChanged { epoch: i32, leader: Option<NodeId>, is_me: bool },
@@ -91,7 +90,7 @@ pub enum RaftAction {
     Fault { fatal: bool, what: String },
 }
 
-/// Answer to a fetch. The driver adds the records from the log.
+/// The reply to a Fetch or FetchSnapshot request. The driver reads the records or the snapshot bytes, and adds them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchReply {
     pub answer: ResponseStatus,
@@ -102,7 +101,7 @@ pub struct FetchReply {
     pub read: Option<ReadFrom>,
 }
 
-/// Bytes that the driver reads for the answer.
+/// Tells the driver which bytes to read from the disk for a fetch response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadFrom {
     /// Whole batches from this offset, up to `max_bytes`. The first batch is included even if it is larger.

@@ -24,8 +24,8 @@ pub fn original<'a>(
     voters.endpoint(id, listener)
 }
 
-/// Why this process must stop, if the process that `answered` at `address` is another one with the same node id. No answer proves
-/// nothing, because a node may be unable to reach its own address.
+/// Returns the error message with which this process must stop, if the process that `answered` at `address` is another one with the
+/// same node id. A missing response is not an error, because a node may be unable to reach its own address.
 pub fn refusal(own: NodeProcess, answered: Option<NodeProcess>, address: &str) -> Option<String> {
     let node_id = answered.filter(|other| other.node_id == own.node_id && *other != own)?.node_id;
     Some(format!(

@@ -20,8 +20,9 @@ pub struct ElectionState {
 impl ElectionState {
     /// `votes_from` of a voter that started with an empty directory and has not caught up with the quorum.
     pub const BLANK: i32 = i32::MAX;
-    /// `votes_from` of a controller that has discarded its log or lost its end, and has not caught up with a leader. It has kept
-    /// its directory id, so the quorum cannot tell that it has lost records. It may not start a new quorum either.
+    /// The value of `votes_from` for a controller whose log was discarded or has lost its last records, until it has caught up with
+    /// a leader. Such a controller has kept its directory id, so the other voters cannot tell that it has lost records. It must
+    /// neither vote nor start a new quorum.
     pub const GIVEN_UP: i32 = i32::MAX - 1;
 
     /// The number of epochs in which a voter does not vote after it has lost its election state, because it may have voted in some
@@ -37,7 +38,7 @@ impl ElectionState {
     }
 }
 
-/// Count of the votes in one election. The voter set is that of its start.
+/// Counts the votes of one election. It uses the voter set from the start of the election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct VoteTally {
     voters: BTreeSet<NodeId>,

@@ -28,8 +28,8 @@ pub fn own(config: &BrokerConfig, bound: &[(String, SocketAddr)]) -> Endpoints {
     own
 }
 
-/// The controller listeners that bind all interfaces and have no configured host. They should advertise this machine's name instead
-/// of `localhost`, with which other nodes would connect to themselves.
+/// The controller listeners that bind all interfaces and have no configured host. They should advertise this machine's host name,
+/// because with `localhost` other nodes would connect to themselves.
 pub fn nameless(config: &BrokerConfig) -> Vec<&str> {
     let is_nameless = |listener: &&NodeListener| {
         config.host_for_peers(listener).is_none() && is_wildcard(&listener.host)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::replica::NodeId;
 
-/// State of another voter's metadata log.
+/// What this voter knows about the metadata log of another voter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VoterLogState {
     /// The voter does not answer.
@@ -17,8 +17,8 @@ pub enum VoterLogState {
     Kept,
 }
 
-/// Decision for a voter with an empty metadata directory. Voters are "given up" if the operator told the
-/// quorum to start without them.
+/// The decision for a voter with an empty metadata directory. A voter is "given up" if the operator has told the quorum to start
+/// without it (`--begin-without`).
 ///
 /// | the other voters | outlook |
 /// |--|--|
@@ -27,7 +27,7 @@ pub enum VoterLogState {
 /// | any other case | `Wait` |
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootstrapDecision {
-    /// No voter has records, so none can be lost. This voter takes part in elections.
+    /// No voter has records, so none can be lost. This voter takes part in the elections of a new quorum.
     Found,
     /// The operator has given up all voters that lost their data. This voter may vote for one that still has records.
     Restore,
@@ -53,7 +53,7 @@ pub fn outlook(
     }
 }
 
-/// The voters by the state of their logs, this one included. Explains why the quorum has no leader.
+/// All voters, including this one, grouped by the state of their logs. It is used to explain why the quorum has no leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VoterLogs {
     pub silent: Vec<NodeId>,
@@ -65,7 +65,7 @@ pub struct VoterLogs {
 #[derive(Debug, Clone, Copy)]
 struct VoterReport {
     is_empty: bool,
-    /// The time since which the voter has kept reporting the same.
+    /// The time since which all reports of this voter have given the same log state.
     since_ms: i64,
     /// The time at which the last answered probe was sent. A probe is a pre-vote that asks whether a voter's log is empty.
     asked_ms: i64,
@@ -80,7 +80,7 @@ pub(crate) struct VoterReports {
     reports: BTreeMap<NodeId, VoterReport>,
     /// Voters that cannot be probed, because they lack pre-votes (KIP-996). Their own Vote requests are used instead.
     without_pre_vote: BTreeSet<NodeId>,
-    /// A voter without a report for this long is silent.
+    /// A voter that has not reported for this long counts as not responding (`VoterLogState::Silent`).
     silence_ms: i64,
 }
 
@@ -102,14 +102,14 @@ impl VoterReports {
         self.without_pre_vote.insert(id);
     }
 
-    /// Records a voter's answer to the probe of whether its log is empty.
+    /// Records a voter's response to the probe of whether its log is empty.
     pub(crate) fn answered(&mut self, id: NodeId, is_empty: bool, now_ms: i64) {
         let asked_ms = self.asked_ms.get(&id).copied().unwrap_or(i64::MIN);
         self.note(id, is_empty, asked_ms, now_ms);
     }
 
     /// Records whether a voter's log is empty, according to its own Vote request. The request may have been delayed for long, so it
-    /// counts as a fresh answer only if the voter cannot be probed.
+    /// counts as a fresh response only if the voter cannot be probed.
     pub(crate) fn vote_requested_by(&mut self, id: NodeId, is_empty: bool, now_ms: i64) {
         let known = self.reports.get(&id).map_or(i64::MIN, |report| report.asked_ms);
         let asked_ms = if self.without_pre_vote.contains(&id) { now_ms } else { known };

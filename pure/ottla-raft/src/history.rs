@@ -13,13 +13,14 @@ use ottla_protocol::private_fields::BatchPrint;
 
 use crate::offset::OffsetAndEpoch;
 
-/// A leader that the majority has replaced resigns after 1.5 fetch timeouts. If a node leads an old epoch for twice as long, and at
-/// least for this time, its majority must have lost the later epochs.
+/// A replaced leader resigns after 1.5 fetch timeouts. So if a node keeps leading an old epoch for twice as long, and at least for
+/// this time, the voters that support it must have lost the later epochs.
 const BEHIND_MAX: Duration = Duration::from_secs(30);
-/// A longer pause between two answers restarts that timer, because the leader's process may have been suspended.
+/// If two responses of such a leader are further apart than this, the wait for its resignation starts again, because its process
+/// may have been suspended.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// The result of a comparison with the leader.
+/// The result of comparing this node's metadata log with the leader's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HistoryVerdict {
     /// The leader provably continues this node's history.
@@ -46,12 +47,12 @@ pub enum HistoryOffer {
     Below(i64),
 }
 
-/// The results of the checks, by the address of the controller.
+/// The results of the log comparisons so far, by the address of the controller.
 #[derive(Debug, Default)]
 pub struct HistoryChecks {
     /// The addresses whose process has confirmed that it has this node's last batch.
     agreed: BTreeSet<String>,
-    /// For each leader with an older epoch than this node's log, the times of its first and its latest answer.
+    /// For each leader whose epoch is older than this node's log, the times of its first and its latest response.
     behind: BTreeMap<String, (Duration, Duration)>,
 }
 
@@ -61,7 +62,7 @@ impl HistoryChecks {
         at.offset > 0 && !self.agreed.contains(address)
     }
 
-    /// The verdict on the process at `address` was [`HistoryVerdict::Same`].
+    /// Notes that the process at `address` has this node's last batch, so that later fetches need no fingerprint.
     pub fn note_same(&mut self, address: &str) {
         self.agreed.insert(address.to_owned());
     }
@@ -71,8 +72,8 @@ impl HistoryChecks {
         self.agreed.remove(address);
     }
 
-    /// Notes an answer of a leader that is [`behind`], at the monotonic time `now`. True if a leader that was merely
-    /// replaced would have resigned by now.
+    /// Notes a response of a leader whose epoch is older than this node's log, at the monotonic time `now`. Returns true if that
+    /// has lasted so long that a leader that was merely replaced would have resigned.
     pub fn stays_behind(&mut self, address: &str, now: Duration, fetch_timeout_ms: i64) -> bool {
         let (first, latest) = self.behind.entry(address.to_owned()).or_insert((now, now));
         if now.saturating_sub(*latest) > SILENCE_MAX {
@@ -114,7 +115,7 @@ pub fn compare(
         return if is_last { HistoryVerdict::Same } else { HistoryVerdict::Unproven };
     }
     // If the leader sent the batch at which the fetch began, that batch may be uncommitted. A later leader may have replaced it on
-    // this node before the answer arrived. Any other batch that the leader sends is committed.
+    // this node before the response arrived. Any other batch that the leader sends is committed.
     let is_committed_there = (theirs.offset, theirs.epoch) != (at.offset - 1, at.epoch);
     match own.epoch == theirs.epoch || (is_committed_there && own.offset < committed) {
         true => HistoryVerdict::Other(OtherHistory::Record { offset: own.offset }),
@@ -123,7 +124,7 @@ pub fn compare(
 }
 
 impl OtherHistory {
-    /// Tells the operator why the node stops, and what to do.
+    /// The error message that tells the operator why the node stops, and what to do.
     pub fn refusal(self, address: &str) -> String {
         format!(
             "the active controller at {address} lacks metadata that this node has: {self}. The controllers were \

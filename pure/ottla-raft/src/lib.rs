@@ -10,11 +10,10 @@
 //!     └──── persist, append, truncate, send, reply, committed …  (carried out in this order)
 //! ```
 //!
-//! The machine never reads the log itself. It decides by [`log_view::LogView`]: the start and end of the
-//! log, the first offset of each epoch, and the end of the part on stable storage. The driver holds the
-//! bytes.
+//! The state machine never reads the log itself. It decides by [`log_view::LogView`]: the start and end of the log, the first
+//! offset of each epoch, and the end of the part on stable storage. The driver holds the bytes.
 //!
-//! The driver's other decisions are plain functions beside the machine: [`opening`], [`clone_check`], [`snapshots`],
+//! The driver's other decisions are plain functions beside the state machine: [`opening`], [`clone_check`], [`snapshots`],
 //! [`history`] and [`lineage`].
 //!
 //! One rule is stricter than Apache Kafka's: a leader counts its own log towards the high watermark only up

@@ -16,19 +16,19 @@ use crate::history::{HistoryVerdict, OtherHistory};
 use crate::log_view::LogView;
 use crate::settings::BATCH_BYTES_MAX;
 
-/// The limit of epochs in a lineage. A node that has missed more elections than this accepts a snapshot unchecked.
+/// The maximum number of epochs in a lineage. A node that has missed more elections than this accepts a snapshot unchecked.
 const EPOCHS_MAX: usize = 1_000;
 
 /// The fingerprint of the first batch of each epoch that has records, oldest first. Kafka, earlier releases and `recover-quorum`
 /// write snapshots without it.
 pub type Lineage = Vec<BatchPrint>;
 
-/// The tagged fields for the header of a snapshot.
+/// Encodes a lineage as tagged fields for the header of a snapshot.
 pub fn fields(lineage: &[BatchPrint]) -> Vec<RawTaggedField> {
     Vec::from_iter((!lineage.is_empty()).then(|| SnapshotLineage::field(lineage)))
 }
 
-/// Reads the tagged fields of a snapshot's header.
+/// Decodes a lineage from the tagged fields of a snapshot's header.
 pub fn of_fields(fields: &[RawTaggedField]) -> Lineage {
     SnapshotLineage::among(fields).unwrap_or_default()
 }

@@ -21,10 +21,10 @@ pub struct LogView {
     pub latest_snapshot: Option<OffsetAndEpoch>,
 }
 
-/// Result of the check whether a follower can fetch from an offset and epoch (KIP-595, KIP-630).
+/// The result of checking whether a follower can fetch from an offset and epoch (KIP-595, KIP-630).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fetchable {
-    /// The two logs agree up to there.
+    /// The follower's log agrees with this log up to the fetch offset.
     Valid,
     /// The logs diverge. The follower truncates its log to the end of this epoch, and at most to this
     /// offset.
@@ -116,14 +116,14 @@ impl LogView {
         self.epochs.retain(|(_, start)| *start < to);
     }
 
-    /// Whether this log contains the history that ends at `at`.
+    /// Whether this log has the record just below `at.offset` with the epoch `at.epoch`. Offsets up to the log start always match.
     pub fn contains(&self, at: OffsetAndEpoch) -> bool {
         let ours = self.end_offset_for(at.epoch);
         at.offset <= self.start || (ours.epoch == at.epoch && at.offset <= ours.offset)
     }
 
-    /// A snapshot was written, and the log was deleted up to `log_start`. Ignored if there is a later snapshot:
-    /// it came from the leader and replaced the log while this one was being written.
+    /// Notes that this node has written a snapshot and deleted the log up to `log_start`. The call is ignored if a later snapshot
+    /// exists, because that one came from the leader and replaced the log in the meantime.
     pub fn take_snapshot(&mut self, snapshot: OffsetAndEpoch, log_start: i64) {
         if self.latest_snapshot.is_some_and(|latest| latest.offset > snapshot.offset) {
             return;

@@ -1,5 +1,5 @@
-//! Requests and responses between replicas, with only the fields that the machine needs. The driver
-//! converts them to and from Kafka's messages, and checks cluster id, topic and partition.
+//! The requests and responses between replicas, with only the fields that the Raft state machine needs. The driver converts them to
+//! and from Kafka's messages, and checks cluster id, topic and partition.
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
@@ -65,7 +65,7 @@ pub struct EndQuorumEpoch {
     pub leader: NodeId,
     pub epoch: i32,
     pub endpoints: Endpoints,
-    /// Voters to succeed the leader, the most complete log first.
+    /// The voters that should succeed the leader, ordered so that the one with the most complete log comes first.
     pub successors: Vec<ReplicaKey>,
 }
 
@@ -90,7 +90,7 @@ pub struct FetchSnapshot {
     pub replica: ReplicaKey,
     pub epoch: i32,
     pub snapshot: OffsetAndEpoch,
-    /// In bytes from the start of the snapshot.
+    /// The position of the piece, in bytes from the start of the snapshot.
     pub position: i64,
     pub max_bytes: i32,
 }

@@ -13,14 +13,15 @@ use crate::replica::{Endpoints, NodeId, ReplicaKey};
 use crate::voter_sources;
 use crate::voters::VoterSet;
 
-/// The settings and the disk state with which the node starts.
+/// The settings and the disk state with which the node starts. An *empty* node has neither a metadata log nor a `quorum-state`
+/// file.
 #[derive(Clone, Copy)]
 pub struct QuorumOpening<'a> {
     pub config: &'a BrokerConfig,
     pub me: ReplicaKey,
     /// This node's controller listeners.
     pub own: &'a Endpoints,
-    /// An empty node may begin a new quorum.
+    /// Whether this node may start a new quorum if it has no data.
     pub founds: bool,
     /// The content of `quorum-state`, if there is such a file.
     pub file: Option<&'a [u8]>,
@@ -55,16 +56,19 @@ impl QuorumOpening<'_> {
         voter_sources::configured(self.config, self.own, self.is_alone() && !self.had_peers(logged))
     }
 
-    /// Whether this node had other voters, and would now go on without them. Then [`Self::lone_refusal`] decides.
+    /// Whether this node had other voters, and its current settings would let it continue without them. If so,
+    /// [`Self::lone_refusal`] decides whether it may start.
     pub fn leaves_peers(&self, logged: &LoggedVoters) -> bool {
-        // The file may still list voters after the log has got a voter set, because it is only rewritten at the next election.
+        // The voter sets in the log take precedence. `quorum-state` may still list the old voters, because it is only rewritten at
+        // the next election.
         self.had_peers(logged)
             && logged.sets.is_empty()
             && (self.is_alone() || !self.config.has_peers())
     }
 
-    /// Why a node that would lose its peers may not start, or `None` if it may. By listing only this node, the operator confirms
-    /// that the others are gone. That is not accepted while the directory may still be migrated back to Kafka (`is_on_trial`).
+    /// Returns why a node that would continue without its former voters may not start, or `None` if it may. The operator confirms
+    /// that the other voters are gone by listing only this node in `controller.quorum.voters`. That is not accepted while the
+    /// directory may still be migrated back to Kafka (`is_on_trial`).
     pub fn lone_refusal(&self, is_on_trial: bool) -> Option<&'static str> {
         if self.config.has_peers() {
             Some(
@@ -88,7 +92,7 @@ impl QuorumOpening<'_> {
     }
 
     /// Whether other voters have joined this one, but its settings do not mention them. Only the metadata log then knows of them,
-    /// so after the loss of its disk this node would start a second cluster.
+    /// so this node would start a second cluster if it lost its disk.
     pub fn is_outgrown(&self, logged: &LoggedVoters) -> bool {
         let has_others =
             |(_, set): &(i64, VoterSet)| set.len() > usize::from(set.contains(&self.me));
@@ -131,14 +135,15 @@ pub fn given_up(config: &BrokerConfig) -> ElectionState {
     ElectionState { votes_from, ..ElectionState::default() }
 }
 
-/// The election state of one of several voters that has its log, which ends in `last_epoch`, and has lost `quorum-state`.
+/// The election state of a voter that has lost its `quorum-state` file but still has its log, which ends in `last_epoch`. It is
+/// used only if the quorum has other voters.
 pub fn without_votes(last_epoch: i32) -> ElectionState {
     let votes_from = last_epoch.saturating_add(ElectionState::FORGOTTEN_EPOCHS);
     ElectionState { epoch: last_epoch, votes_from, ..ElectionState::default() }
 }
 
-/// The election state of one of several voters whose log may have lost its last records. A leader may have counted them as
-/// committed, so with this node's vote a candidate that lacks them could win.
+/// The election state of a voter whose log may have lost its last records, in a quorum with other voters. It must not vote until it
+/// has caught up: the lost records may be committed, and its vote could elect a candidate that lacks them.
 pub fn with_incomplete_log(known: ElectionState) -> ElectionState {
     let votes_from = if known.is_blank() { known.votes_from } else { ElectionState::GIVEN_UP };
     ElectionState { leader: None, votes_from, ..known }

@@ -1,4 +1,5 @@
-//! Requests to the peers: at most one to each at a time, and a pause after a failure.
+//! Tracks the requests that this replica has sent to its peers. Each peer gets at most one request at a time, and after a failed
+//! request the replica backs off.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +22,8 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Ends pauses that are over. A peer whose request timed out gets a short pause, so that another one is
-    /// asked first.
+    /// Ends the backoffs and the requests whose time is up. A peer whose request timed out gets a short backoff, so that another
+    /// peer is asked first.
     pub(crate) fn expire(&mut self, now_ms: i64) {
         for peer in self.peers.values_mut() {
             if let PeerState::Awaiting { until_ms, .. } = *peer
@@ -61,13 +62,13 @@ impl Peers {
         correlation
     }
 
-    /// A new correlation id, for a request that does not block others to the same peer.
+    /// Returns a new correlation id without marking any peer as busy, so that other requests to the same peer can still be sent.
     pub(crate) fn count(&mut self) -> u64 {
         self.last_correlation += 1;
         self.last_correlation
     }
 
-    /// Records a response. False if it comes too late or belongs to an earlier role.
+    /// Records a response. Returns false if it comes too late, or if the request was sent before this replica changed its role.
     pub(crate) fn answered(&mut self, id: NodeId, correlation: u64) -> bool {
         let awaited = matches!(self.peers.get(&id),
             Some(PeerState::Awaiting { correlation: sent, .. }) if *sent == correlation);
@@ -81,7 +82,7 @@ impl Peers {
         self.peers.insert(id, PeerState::BackingOff { until_ms });
     }
 
-    /// Forgets all requests, because responses to an earlier role are ignored.
+    /// Forgets all requests in flight when this replica changes its role, so that their responses are ignored.
     pub(crate) fn reset(&mut self) {
         self.peers.clear();
     }

@@ -12,13 +12,13 @@ pub const FILE: &str = "quorum-state";
 /// Size limit, far above that of any real file.
 pub const BYTES_MAX: u64 = 1 << 20;
 
-/// Stands for no node.
+/// The value that the file has in place of a node id if there is no leader or no vote.
 const NONE: i32 = -1;
 /// A field of Ottla's own: the first epoch in which a voter that began with an empty directory may vote. Kafka
 /// ignores it.
 const VOTES_FROM: &str = "ottlaVotesFrom";
 
-/// Reads both versions.
+/// Parses the file, in version 0 or 1.
 pub fn parse(text: &[u8]) -> Result<ElectionState, String> {
     let value: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     let version = value.get("data_version").and_then(Value::as_i64).unwrap_or(0);
@@ -49,7 +49,7 @@ pub fn parse(text: &[u8]) -> Result<ElectionState, String> {
     })
 }
 
-/// Writes version 0 if `voters` is given, else version 1: there the log has the voters.
+/// Returns the text of the file: in version 0 if `voters` is given, and otherwise in version 1, where the log holds the voters.
 pub fn format(state: &ElectionState, voters: Option<&[NodeId]>) -> String {
     let id = |node: Option<NodeId>| node.map_or(NONE, |node| node.0);
     let voted = state.voted;
@@ -112,7 +112,7 @@ fn any_voter(text: &[u8], fits: impl Fn(i64) -> bool) -> bool {
     listed(text).is_some_and(|voters| voters.into_iter().any(fits))
 }
 
-/// `None` in version 1.
+/// The ids of the voters that the file lists. `None` in version 1, which has no such list.
 fn listed(text: &[u8]) -> Option<Vec<i64>> {
     let value: Value = serde_json::from_slice(text).ok()?;
     let voters = value.get("currentVoters")?.as_array()?;

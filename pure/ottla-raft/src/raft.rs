@@ -61,7 +61,7 @@ pub struct RaftStart {
     pub seed: u64,
 }
 
-/// One replica of the metadata quorum.
+/// The Raft state machine of one replica of the metadata quorum.
 ///
 /// committed ≤ log end. Committed records are never truncated.
 #[derive(Debug, Clone)]
@@ -78,12 +78,12 @@ pub struct Raft {
     voters: VoterHistory,
     kraft_versions: (i16, i16),
     auto_join: bool,
-    /// See [`Raft::join_once`].
+    /// Whether this replica asks to be added to the voters until it is one; see [`Raft::join_once`].
     joins_once: bool,
     own_request: OwnVoterRequest,
     role: RaftRole,
-    /// The epoch in which this replica learned that the leader's process is gone. `None` after an answer of
-    /// the leader.
+    /// The epoch in which this replica learned that the leader's process is gone. It is reset to `None` when the leader responds
+    /// again.
     missed_in: Option<i32>,
     /// The highest high watermark that this replica has seen since its start.
     committed: i64,
@@ -239,7 +239,8 @@ impl Raft {
         self.committed
     }
 
-    /// Like [`Raft::committed`], but at least what the disk said at startup. Every legitimate leader has these records.
+    /// Like [`Raft::committed`], but never below the high watermark that was stored on the disk at startup. Every legitimate leader
+    /// has the records below this offset.
     pub fn ever_committed(&self) -> i64 {
         self.committed.max(self.committed_at_start).max(self.log.start)
     }
@@ -288,7 +289,7 @@ impl Raft {
             && (self.is_voter() || (is_open && was_voter))
     }
 
-    /// Whether the role has a timeout. Observers have none.
+    /// Whether the current role ends after a timeout. That of an observer does not.
     fn has_role_timer(&self) -> bool {
         self.may_stand() || matches!(self.role, RaftRole::Leader(_) | RaftRole::Resigned { .. })
     }

@@ -12,23 +12,23 @@ pub use leader::{QuorumProgress, ReplicaProgress};
 /// The roles of KIP-595 and KIP-996. The election state holds the epoch, the leader and the vote.
 #[derive(Debug, Clone)]
 pub(crate) enum RaftRole {
-    /// Does not know a leader that it can fetch from.
+    /// The replica knows no leader that it can fetch from.
     Unattached {
         election_due_ms: i64,
     },
-    /// Asks the voters whether they would vote for it (pre-vote, KIP-996). That disturbs no other replica.
+    /// The replica asks the voters whether they would vote for it (pre-vote, KIP-996). This changes no replica's epoch.
     Prospective {
         tally: VoteTally,
         election_due_ms: i64,
     },
-    /// Asks for votes in a new epoch.
+    /// The replica asks for votes in a new epoch.
     Candidate {
         tally: VoteTally,
         election_due_ms: i64,
     },
     Leader(Box<LeaderRole>),
     Follower(FollowerRole),
-    /// Was the leader of this epoch and has resigned. It never leads or votes in this epoch again.
+    /// The replica was the leader of this epoch and has resigned. It never leads or votes in this epoch again.
     Resigned {
         unacknowledged: Vec<NodeId>,
         successors: Vec<ReplicaKey>,
@@ -44,7 +44,7 @@ pub(crate) struct FollowerRole {
     pub(crate) has_fetched: bool,
     /// The snapshot that is being fetched, because the leader's log does not reach back far enough.
     pub(crate) copying: Option<SnapshotCopy>,
-    /// No fetch before this time: the leader had nothing new, and would answer the same at once.
+    /// The follower sends no fetch before this time, because the leader would respond at once with nothing new.
     pub(crate) paused_until_ms: Option<i64>,
 }
 

@@ -7,7 +7,7 @@ pub const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Longest wait for records that a fetch asks the leader for. Kafka's followers use the same.
 const FETCH_WAIT_MAX_MS: i64 = 500;
 
-/// Times are in milliseconds.
+/// The timeouts and size limits of the quorum. Times are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuorumSettings {
     /// Time that an election may take. A random part of up to the same length is added.

@@ -6,7 +6,7 @@
 use crate::log_view::LogView;
 use crate::offset::OffsetAndEpoch;
 
-/// The relation of the log to the latest snapshot at startup.
+/// How the log relates to the latest snapshot at startup: it continues the snapshot, it must be restarted, or records are missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotFit {
     Continued,
@@ -16,7 +16,7 @@ pub enum SnapshotFit {
     Gap(i64),
 }
 
-/// `committed` is the high watermark that the disk has stored.
+/// Checks at startup whether the log continues the latest snapshot. `committed` is the high watermark that is stored on the disk.
 pub fn fit(log: &LogView, committed: i64) -> SnapshotFit {
     let end = log.latest_snapshot.map_or(0, |latest| latest.offset);
     // A former leader's log may be longer than the snapshot, with records that were never committed.
@@ -30,8 +30,8 @@ pub fn fit(log: &LogView, committed: i64) -> SnapshotFit {
     }
 }
 
-/// Whether to write a snapshot that ends at `end`: it must be committed, and later than the latest. One that
-/// `replaces_all` may also take the latest one's place.
+/// Whether to write a snapshot that ends at `end`. That offset must be committed, and above the end of the latest snapshot. With
+/// `replaces_all`, which is used to replace damaged files, it may also equal the end of the latest snapshot.
 pub fn is_due(log: &LogView, committed: i64, end: i64, replaces_all: bool) -> bool {
     let known = log.latest_snapshot.map_or(0, |latest| latest.offset);
     (end > known || replaces_all && end == known) && end <= committed.max(known)

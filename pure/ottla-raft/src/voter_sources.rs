@@ -29,8 +29,8 @@ pub(crate) fn configured(config: &BrokerConfig, own: &Endpoints, is_alone: bool)
     voters
 }
 
-/// The set of voters with which this node founds a quorum that others can join. `None` if others could not connect to
-/// this node. The caller checks that the configuration lets this node found one.
+/// The voter set with which this node starts a new quorum that others can join. `None` if other nodes could not connect to this
+/// node. The caller must check that the configuration allows a new quorum.
 pub(crate) fn founder(config: &BrokerConfig, me: ReplicaKey, own: &Endpoints) -> Option<VoterSet> {
     let can_be_joined = own.contains_key(&listener_name(config))
         && is_reachable(config)

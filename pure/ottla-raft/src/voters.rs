@@ -1,4 +1,4 @@
-//! The voter sets along the log (KIP-853). The newest one is in force, committed or not.
+//! The voter sets that the metadata log has recorded (KIP-853). The newest set is in force, even before it is committed.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -92,8 +92,8 @@ impl VoterSet {
         Some(changed)
     }
 
-    /// Kafka's check: at most one voter was added and at most one removed. Each change here does only one of
-    /// these, so that any two majorities of the old and the new set have a voter in common.
+    /// Whether this set and `other` differ by at most one added and one removed voter, which is Kafka's check. Ottla never does
+    /// both in one change, so any majority of the old set and any majority of the new set have a voter in common.
     pub fn overlaps(&self, other: &Self) -> bool {
         let keys = |set: &Self| set.0.values().map(|voter| voter.key).collect::<BTreeSet<_>>();
         let (ours, theirs) = (keys(self), keys(other));

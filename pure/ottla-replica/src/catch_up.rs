@@ -12,7 +12,8 @@
 const WINDOW_MS: i64 = 1_000;
 /// The follower should catch up within this time.
 const GOAL_MS: i64 = 10_000;
-/// The share of the follower's rate, in thousandths, that reduces its backlog. Producers get the rest.
+/// The minimum and maximum share of the follower's fetch rate, in thousandths, that is reserved for reducing its backlog. Producers
+/// may write at the remaining rate.
 const SHARE_MIN: i64 = 125;
 const SHARE_MAX: i64 = 750;
 /// A backlog that takes longer than this to copy gets only [`SHARE_MIN`], because a larger share would slow producers down too much
@@ -29,7 +30,7 @@ const GIVE_UP_MS: i64 = 300_000;
 pub(crate) struct CatchUp {
     /// The follower's log end offset at the last check.
     seen_end: Option<i64>,
-    /// The time since the follower last advanced, and (next field) the interval between its last two advances.
+    /// The time since the follower's log end offset last advanced. The next field has the interval between its last two advances.
     idle_ms: i64,
     fetch_interval_ms: i64,
     window: Option<RateWindow>,
@@ -37,7 +38,7 @@ pub(crate) struct CatchUp {
     given_up_until_ms: Option<i64>,
 }
 
-/// The state of the partition at one check.
+/// The state of the partition at one slow-replica check, which the leader runs periodically.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CatchUpCheck {
     pub(crate) now_ms: i64,
@@ -51,7 +52,7 @@ pub(crate) struct CatchUpCheck {
     /// The follower joins the ISR when it reaches this offset.
     pub(crate) replicated_end: i64,
     pub(crate) leader_end: i64,
-    /// A producer waits for a commit.
+    /// Whether a producer is waiting for its records to be committed.
     pub(crate) is_awaited: bool,
 }
 
@@ -64,18 +65,19 @@ struct RateWindow {
     was_awaited: bool,
 }
 
-/// The offset up to which records may be committed. Amounts are in thousandths of a record.
+/// Limits how far the high watermark may rise while producers are slowed down. `earned` and `released` count thousandths of a
+/// record after `base_offset`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CommitLimit {
     base_offset: i64,
     share: i64,
-    /// The producers' part of the follower's progress.
+    /// How many more records may be committed because of the follower's progress: that progress, minus the share for its backlog.
     earned: i64,
     /// The part of `earned` that may be committed so far. It grows evenly until the follower's next fetch, so that producers see a
     /// steady rate and not bursts.
     released: i64,
     released_per_second: i64,
-    /// The records below this offset have waited for `oldest_wait_ms`.
+    /// The leader's log end offset of `oldest_wait_ms` ago. It measures how long records wait for their commit.
     oldest_end: i64,
     oldest_wait_ms: i64,
 }

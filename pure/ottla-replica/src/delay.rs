@@ -11,7 +11,8 @@ pub(crate) struct Stalls {
     /// The replica's log end offset at the last slow-replica check.
     seen_end: i64,
     current_ms: i32,
-    /// The number of consecutive long stalls (half the limit or more) right before the current one. A fast write resets it.
+    /// The number of consecutive long stalls right before the current one. A stall is long if it lasts for half of
+    /// `ottla.replica.delay.max.ms`. A fast write resets the count.
     long_before: u8,
 }
 

@@ -7,7 +7,7 @@
 
 use ottla_plant::{Plant, planted};
 
-/// Offset of a fetch, and the follower's epochs at that time.
+/// The position from which a follower fetches: the offset, and its leader epoch and last fetched epoch at that time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchPoint {
     pub leader_epoch: i32,
@@ -41,8 +41,8 @@ pub enum LeaderResponse {
     Records { high_watermark: i64, log_start: i64, is_empty: bool },
     /// The leader's log starts at the fetch offset, but in the middle of a batch whose first offsets our log already has.
     Overlapping { log_start: i64 },
-    /// The leader has compacted away records that we never fetched. So much time has passed since our last record that the leader
-    /// may also have removed tombstones or transaction markers that apply to our records.
+    /// The leader has compacted away records that this follower never fetched. The follower's last record is so old that the leader
+    /// may also have removed tombstones or transaction markers that apply to the follower's records.
     Outdated { log_start: i64 },
     /// The logs diverge below the fetch offset. `leaders` is the leader's newest epoch that is not above our last epoch. `own` is
     /// the same epoch in our log or, if we lack it, the newest epoch before it.
@@ -111,7 +111,7 @@ enum FollowerPhase {
     },
 }
 
-/// Follower of one partition in one leader epoch.
+/// The state machine of a follower, for one partition and one leader epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Follower {
     leader: i32,
@@ -184,7 +184,7 @@ impl Follower {
             {
                 self.answered(now_ms, log, answer, out);
             }
-            // Delayed: the fetch was sent in another epoch, or the log has changed since.
+            // Ignore an outdated response: its fetch was sent in another epoch, or the log has changed since.
             FollowerEvent::Answered { .. } => {}
             FollowerEvent::Bounds { leader_epoch, log_start, log_end } => {
                 if leader_epoch == self.leader_epoch
@@ -202,7 +202,7 @@ impl Follower {
                     self.phase = FollowerPhase::Fetching;
                 }
             }
-            // The failed fetch was that of another fetcher. The change of the log that is in progress continues.
+            // The fetch that failed was sent by another fetcher. Do not back off, because the log is still being changed.
             FollowerEvent::Unreachable if self.phase == FollowerPhase::Busy => {}
             FollowerEvent::Unreachable | FollowerEvent::CutFailed => self.back_off(now_ms),
         }

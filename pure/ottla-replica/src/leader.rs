@@ -60,11 +60,11 @@ pub enum LeaderEvent<'a> {
     /// The controller stored a new state of the partition, in the same leader epoch. The settings come from the same metadata
     /// image.
     Changed(PartitionState<'a>, LeaderSettings),
-    /// The response to a proposal, see [`LeaderAction::AlterPartition`].
+    /// The controller's AlterPartition response to a proposed ISR; see [`LeaderAction::AlterPartition`].
     Altered(Altered<'a>),
     /// New settings.
     Configured(LeaderSettings),
-    /// The set of brokers that may be in an ISR has changed. These are all of them, with their epochs.
+    /// The set of brokers that may be in an ISR has changed. The event lists all such brokers, with their broker epochs.
     Brokers(&'a [IsrMember]),
     /// Time has passed.
     Tick,
@@ -84,7 +84,7 @@ pub enum LeaderAction {
     IsrChanged,
 }
 
-/// A new ISR, and the epochs of the partition that the leader knows.
+/// An AlterPartition request for the controller: the new ISR, and the leader epoch and partition epoch that it is based on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposal {
     pub leader_epoch: i32,
@@ -94,7 +94,7 @@ pub struct Proposal {
     pub successor: Option<i32>,
 }
 
-/// Leader of one partition in one epoch.
+/// The state machine of a partition's leader, for one leader epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leader {
     node_id: i32,
@@ -213,7 +213,7 @@ impl Leader {
         self.isr.committed.len() >= self.min_insync() || planted(Plant::MinInsyncForgotten)
     }
 
-    /// A partition with fewer replicas than `min.insync.replicas` needs only those it has.
+    /// The effective `min.insync.replicas`, which is capped at the number of replicas.
     fn min_insync(&self) -> usize {
         self.settings.min_insync.min(self.followers.len() + 1)
     }

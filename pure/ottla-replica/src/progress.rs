@@ -49,7 +49,7 @@ pub(crate) struct FollowerProgress {
     pub(crate) is_late: bool,
     /// The follower's current stall began while it was in the ISR.
     pub(crate) has_stalled_in_sync: bool,
-    /// The follower is kept out of the ISR because it is slow. It rejoins only if the ISR is too small without it.
+    /// The follower is kept out of the ISR because it is slow. It rejoins at once if the ISR becomes too small without it.
     pub(crate) is_held_back: bool,
     /// While the follower is outside the ISR, commits wait for it only if it was caught up within this time.
     pub(crate) awaited_lag_ms: i64,
@@ -57,7 +57,7 @@ pub(crate) struct FollowerProgress {
     pub(crate) keeps_up: bool,
     /// Slows producers down so that the follower can catch up. Set only while the follower is outside the ISR.
     pub(crate) catch_up: Option<Box<CatchUp>>,
-    /// Since its broker became slow, producers had to be slowed down for this follower to catch up.
+    /// Whether producers had to be slowed down so that this follower could catch up, since its broker was found slow.
     pub(crate) has_slowed_producers: bool,
     /// Time of its last fetch, and the leader's log end at that time.
     fetched_ms: i64,

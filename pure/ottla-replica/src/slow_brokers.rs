@@ -1,4 +1,5 @@
-//! The brokers that this node has found slow. There is one state for each broker, for all partitions that it follows.
+//! Tracks which brokers this node has found slow, across all partitions that it leads. A *stall* is a period in which a follower
+//! delays commits because its log end offset does not advance.
 //!
 //! A single stall says nothing about a broker. The follower leaves the ISR so that producers do not wait, and rejoins after a short
 //! probation. A broker that stalls again and again is slow. Removing it each time would make the ISR flap, and keeping it out would
@@ -15,8 +16,8 @@ const SERIES_GAP_MS: i64 = 30_000;
 const RECOVERY_MS: i64 = 120_000;
 /// The number of recent stalls from which the usual length of a stall is estimated.
 const STALLS_KEPT: usize = 8;
-/// A follower reports its slow disk with each fetch. The report expires after this time, or after the longest pause between
-/// two of its fetches.
+/// A follower with a slow disk reports that in each fetch. The report expires after this time, or after the stall that would remove
+/// the broker from an ISR if that is longer.
 const DISK_REPORT_MS: i64 = 1_500;
 
 /// The recent stalls of each broker.
@@ -40,7 +41,7 @@ pub enum BrokerSpeed {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct StallHistory {
-    /// The newest stall is last.
+    /// The lengths of the recent stalls, the newest last.
     lengths_ms: VecDeque<i32>,
     ended_at_ms: Option<i64>,
     is_slow: bool,

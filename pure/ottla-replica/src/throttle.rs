@@ -6,12 +6,12 @@ const UNLIMITED: i64 = i64::MAX;
 /// Delay before the next check while the rate is zero.
 const RECHECK_MS: i64 = 1_000;
 
-/// A token bucket. One response may overdraw it; it is then closed until it has refilled.
+/// A token bucket for bytes. One response may take more than the bucket holds. No further data may then pass until it has refilled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Throttle {
     /// Bytes per second.
     rate: i64,
-    /// In thousandths of a byte, so that short intervals cause no rounding loss.
+    /// The content of the bucket, in thousandths of a byte, so that short intervals cause no rounding loss.
     level: i128,
     filled_ms: i64,
 }
@@ -93,7 +93,7 @@ mod tests {
     }
 
     proptest! {
-        /// In any period, the traffic is at most the rate, one second's worth and one response.
+        /// In any period, the bytes that pass are at most the rate times the period, plus one second's worth and one response.
         #[test]
         fn the_rate_is_kept_over_time(
             rate in 1..1_000_000_i64,
@@ -111,7 +111,7 @@ mod tests {
             }
         }
 
-        /// It opens exactly after the announced delay.
+        /// The throttle lets data pass again exactly after the delay that it has returned.
         #[test]
         fn it_opens_after_the_announced_delay(rate in 1..1_000_000_i64, bytes in 1..10_000_000_usize) {
             let mut throttle = Throttle::default();

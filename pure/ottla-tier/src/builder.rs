@@ -15,7 +15,8 @@ use crate::object::TierObject;
 pub struct TierObjectBuilder {
     object: TierObject,
     chunks: Vec<TierChunk>,
-    /// The producer state, continued from the previous object. So the log needs no producer snapshot at the end of each segment.
+    /// The producer state, which is carried over from the previous object and updated with each batch. So the log needs no producer
+    /// snapshot at the end of each segment.
     producers: Producers,
     next_offset: i64,
 }

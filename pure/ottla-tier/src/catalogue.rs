@@ -1,5 +1,9 @@
 //! A replica's list of one partition's objects in tiered storage, built from a listing of the bucket. The bucket is the only record
 //! of which objects exist.
+//!
+//! A *hole* is a range of offsets that have left the local disk and that no object has. A *start marker* is an empty object that
+//! records the log start offset. A *generation* is a number in object names that the operator raises when a restored or cloned
+//! cluster takes over the bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -39,7 +43,7 @@ impl TierCatalogue {
         }
     }
 
-    /// Whether the object has this log's records.
+    /// Whether the object has this log's records, judged by its leader epoch and its generation.
     ///
     /// If this cluster is a copy, the original (an earlier generation) may have continued with the same offsets and epochs but
     /// other records. Its objects are shared with this cluster only if their records had already left the local disk when the copy
@@ -48,8 +52,8 @@ impl TierCatalogue {
         self.is_trusted(object, log.whole_start) && log.owns(object)
     }
 
-    /// The generation check of [`TierCatalogue::counts`], without the leader epochs. The records below `evicted_end` are only in
-    /// the tier.
+    /// Whether this cluster may use the object, judged only by its generation; see [`TierCatalogue::counts`]. The records below
+    /// `evicted_end` are only in the tier.
     fn is_trusted(&self, object: &TierObject, evicted_end: i64) -> bool {
         let generations = &self.trust.generations;
         let later = generations.iter().filter(|later| **later > object.generation);
@@ -75,13 +79,13 @@ impl TierCatalogue {
         ending.find(|one| one.epoch == epoch && self.is_trusted(one, last_offset + 1))
     }
 
-    /// The log's object that has `offset`. If several have, the one that ends first.
+    /// The object of this log that contains `offset`. If several do, the one that ends first is returned.
     pub fn holding(&self, log: &TieredLog, offset: i64) -> Option<&TierObject> {
         let mut later = self.objects[self.first_ending_after(offset)..].iter();
         later.find(|one| one.offsets.start <= offset && self.counts(log, one))
     }
 
-    /// The log's objects from the one with `offset` on, up to the first hole.
+    /// The consecutive objects of this log, from the one that contains `offset` up to the first offset that no object has.
     pub fn chain<'a, 'b>(
         &'a self,
         log: &'b TieredLog,
@@ -121,8 +125,9 @@ impl TierCatalogue {
         })
     }
 
-    /// For a log that does not know its log start offset in the tier: that offset, and the object whose index has the leader epochs
-    /// up to the local records. Objects before a hole still count: only a start marker shows that records were deleted.
+    /// Finds the log start offset in the bucket, for a log that does not know it yet. Also returns the object whose index has the
+    /// leader epochs up to the local records. Objects before a hole still count, because only a start marker proves that records
+    /// were deleted.
     pub fn front(&self, log: &TieredLog) -> Option<(i64, &TierObject)> {
         let first_epoch = log.epochs.entries().first().map_or(i32::MAX, |first| first.epoch);
         let is_earlier =
@@ -139,9 +144,9 @@ impl TierCatalogue {
         (start < log.local_log_start).then_some((start, last))
     }
 
-    /// Whether the listing can be trusted to give the log start offset. A wrong or unmounted store lists nothing. A log that took
-    /// this for an empty tier would delete its objects once the store is back. A low start marker without objects proves nothing
-    /// either, because it may have been written during such a time.
+    /// Whether the listing can be trusted to give the log start offset. A misconfigured or unmounted store lists nothing, and a log
+    /// that concluded that its tier is empty would delete its objects once the store is back. A start marker below the local
+    /// records proves nothing without objects either, because it may have been written to such a store.
     pub fn proves_start(&self, log: &TieredLog) -> bool {
         let written = self.starts.last().copied().unwrap_or(0);
         log.was_untiered || !self.objects.is_empty() || written >= log.whole_start

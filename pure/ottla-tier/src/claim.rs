@@ -17,13 +17,13 @@ use ottla_protocol::Uuid;
 pub struct TierClaim {
     pub generation: u32,
     pub node_id: i32,
-    /// Rises with each claim of the node.
+    /// A number that increases with each claim of the node.
     pub sequence: u64,
     /// The incarnation id of the process that has written it.
     pub process: Uuid,
 }
 
-/// A node's own record of its claims.
+/// The claims that this node has issued, as it records them on its own disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IssuedClaims {
     /// The generations after 0 in which this node has owned the bucket, oldest first.
@@ -42,13 +42,14 @@ pub struct TierTrust {
     pub owns_bucket: bool,
 }
 
-/// This node's side of the check of the claims in the bucket.
+/// The inputs with which this node checks the claims in the bucket: its settings, its own record of claims, and the running
+/// brokers.
 #[derive(Debug, Clone, Copy)]
 pub struct ClaimCheck<'a> {
     pub node_id: i32,
     /// `ottla.tier.generations`.
     pub generations: &'a [u32],
-    /// `None` on a new disk.
+    /// The claims that are recorded on this node's disk. `None` on a new disk.
     pub issued: Option<&'a IssuedClaims>,
     /// The other brokers that are known to run, with their incarnation ids.
     pub peers: &'a [(i32, Uuid)],
@@ -56,18 +57,18 @@ pub struct ClaimCheck<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClaimRefusal {
-    /// The setting is not an ascending list of numbers, or leaves out generations of this cluster.
+    /// `ottla.tier.generations` is not an ascending list of numbers, or leaves out generations of this cluster.
     InvalidGenerations,
     /// Another cluster has claimed the bucket with this later generation.
     Superseded(u32),
-    /// The newest claim of this node's id is not from this disk.
+    /// The bucket's newest claim for this node id was not issued from this disk, so the disk may be an outdated copy.
     Copied,
     /// An object has the offsets and the epoch of local records, and other content.
     Diverged,
 }
 
 impl TierClaim {
-    /// Reads a name without its folder.
+    /// Parses the name of a claim object, given without its folder.
     pub fn parse(name: &str) -> Option<TierClaim> {
         let mut fields = name.strip_suffix(".claim")?.splitn(4, '-');
         let claim = TierClaim {

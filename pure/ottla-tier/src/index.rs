@@ -14,7 +14,7 @@ use crate::object::TierObject;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TierIndex {
-    /// In order and contiguous. Together they cover all batches.
+    /// The chunks of the object, in order and without gaps. Together they cover all batches.
     pub chunks: Vec<TierChunk>,
     /// Every aborted transaction that has records here, so that no read needs a later object (KAFKA-16780).
     pub aborted: TxnIndex,
@@ -37,10 +37,10 @@ pub struct TierChunk {
 }
 
 impl TierIndex {
-    /// Magic, version, length and checksum.
+    /// The size of the index's header, which has the magic number, the version, the length and the checksum.
     pub const HEAD_BYTES: usize = 16;
 
-    /// The index and the producers, as they follow the batches.
+    /// Encodes the index and the producer state, which follow the batches in the object.
     pub(crate) fn encode(
         object: &TierObject,
         chunks: &[TierChunk],

@@ -9,7 +9,8 @@ use ottla_format::retention::{Bounds, SegmentFacts, plan};
 
 use crate::object::TierObject;
 
-/// A snapshot of a log's state. `log_start_offset <= whole_start <= local_log_start <= last_stable <= high_watermark <= log_end`.
+/// The state of a log at one moment. The offsets are ordered:
+/// `log_start_offset <= whole_start <= local_log_start <= last_stable <= high_watermark <= log_end`.
 #[derive(Debug, Clone)]
 pub struct TieredLog {
     /// False until the log has learned its log start offset from the bucket. Until then, that offset is 0.
@@ -18,20 +19,20 @@ pub struct TieredLog {
     pub was_untiered: bool,
     /// The log start offset: the first offset that clients can read, also from the tier.
     pub log_start_offset: i64,
-    /// The records below this offset were evicted from the local disk. Missing files may have raised the local log start offset
-    /// further.
+    /// The records below this offset were deleted from the local disk on purpose. The local log start offset is higher if segment
+    /// files at the front of the log are missing.
     pub whole_start: i64,
     /// The local log start offset.
     pub local_log_start: i64,
     pub last_stable: i64,
     pub high_watermark: i64,
-    /// The end of the last segment.
+    /// The end offset of the last segment file. Later records are only in the write-ahead log.
     pub flushed_end: i64,
     pub log_end: i64,
     /// The leader epochs from the log start offset on.
     pub epochs: EpochCache,
     pub segments: Vec<SegmentFacts>,
-    /// Damaged and missing records whose loss nobody has accepted, in ascending order.
+    /// The offset ranges of damaged and missing records, in ascending order, except those whose loss an operator has accepted.
     pub flaws: Vec<Range<i64>>,
     pub config: Arc<LogConfig>,
     /// The wall clock time at which this snapshot was taken.
@@ -71,8 +72,8 @@ impl TieredLog {
         plan(&segments, &bounds, self.now_ms, &local).new_local_log_start
     }
 
-    /// A segment with a record from the future ages from its last write. It would otherwise keep itself and all later segments on
-    /// the disk (KAFKA-20609).
+    /// The segment as retention should see it. If it has a timestamp in the future, its age counts from its last write instead. It
+    /// would otherwise keep itself and all later segments on the disk (KAFKA-20609).
     pub(crate) fn aging(&self, segment: &SegmentFacts) -> SegmentFacts {
         let is_future = segment.max_timestamp > self.now_ms;
         SegmentFacts {

@@ -8,9 +8,9 @@ use std::ops::Range;
 pub struct TierObject {
     /// The object has every record that the log had at these offsets.
     pub offsets: Range<i64>,
-    /// The leader epoch of the last offset. With that offset it identifies all records up to there, within one generation.
+    /// The leader epoch of the last offset. Within one generation, that offset and this epoch identify all records up to there.
     pub epoch: i32,
-    /// No record has a later timestamp. Retention counts from here.
+    /// No record in the object has a later timestamp. Time-based retention is measured from this time.
     pub newest_ms: i64,
     /// The size of the batches. They come first in the object, followed by the index.
     pub bytes: u64,
@@ -19,7 +19,7 @@ pub struct TierObject {
 }
 
 impl TierObject {
-    /// Reads a name without its folder.
+    /// Parses the name of an object, given without its folder.
     pub fn parse(name: &str) -> Option<TierObject> {
         let fields = name.strip_suffix(".tier")?.split('-').map(|field| field.parse().ok());
         let fields: Vec<i64> = fields.collect::<Option<_>>()?;

@@ -1,5 +1,9 @@
 //! Decides what a replica does next for tiered storage: list, upload, evict, expire or delete. An idle replica has no step, and so
 //! sends no request to the bucket.
+//!
+//! To *evict* records is to delete them from the local disk once the bucket has them. To *expire* them is to raise the log start
+//! offset past them. A *start marker* is an empty object that records the log start offset, and a *hole* is a range of evicted
+//! offsets that no object has.
 
 use std::ops::Range;
 
@@ -20,7 +24,7 @@ pub struct TierPermissions {
     pub may_list: bool,
     /// False while backing off after a failed deletion, so that a store that refuses deletions does not block uploads.
     pub may_delete: bool,
-    /// The last upload was not [small](is_small_upload), or is long enough ago.
+    /// Whether a [small](is_small_upload) upload is allowed: the last upload was not small, or enough time has passed since.
     pub may_upload_small: bool,
 }
 
@@ -49,9 +53,9 @@ pub enum TierStep {
 pub struct TierUpload {
     pub offsets: Range<i64>,
     pub newest_ms: i64,
-    /// Known if the offsets are a whole segment.
+    /// The size of the records. It is known only if the offsets cover a whole segment.
     pub bytes: Option<u64>,
-    /// The last write to the segment.
+    /// The time of the last write to the segment.
     pub waits_since_ms: i64,
 }
 
@@ -169,8 +173,8 @@ impl TierCatalogue {
             .sum()
     }
 
-    /// The end of the last hole that a start marker explains: an earlier leader has deleted objects, and this replica has not
-    /// learned of it. A marker alone expires nothing, because it may come from a diverged log.
+    /// The new log start offset if an earlier leader has deleted objects without this replica's knowledge: the end of the last hole
+    /// below the start marker. A marker without a hole expires nothing, because it may come from a diverged log.
     fn deleted_before(&self, log: &TieredLog) -> Option<(i64, Breach)> {
         let written = *self.starts.last().filter(|start| **start > log.log_start_offset)?;
         let holes = self.only_tiered(log).filter_map(Result::err);
@@ -242,8 +246,8 @@ impl TierCatalogue {
     }
 }
 
-/// Whether the log has all records of the upload intact, or their loss is accepted. The upload must wait for that, because the
-/// object will replace the copies on all replicas.
+/// Whether the log has all records of the upload intact, apart from those whose loss an operator has accepted. Otherwise the upload
+/// must wait, because the object will replace the local records on all replicas.
 fn is_whole(log: &TieredLog, due: &TierUpload) -> bool {
     !log.flaws.iter().any(|flaw| flaw.start < due.offsets.end && due.offsets.start < flaw.end)
 }
@@ -257,5 +261,5 @@ pub fn is_small_upload(log: &TieredLog, due: &TierUpload) -> bool {
 }
 
 const SMALL_OBJECT_BYTES: u64 = 16 << 20;
-/// Objects that one step deletes.
+/// The maximum number of objects that one step deletes.
 const DELETIONS_MAX: usize = 1000;

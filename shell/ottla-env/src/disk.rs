@@ -7,7 +7,7 @@
 use std::io;
 use std::path::Path;
 
-/// On common disks, a sync costs about as much as this many bytes.
+/// The default of `Disk::large_write_bytes`. On common disks, one sync takes about as long as writing this many bytes.
 const LARGE_WRITE_BYTES: usize = 128 << 10;
 
 /// How to open a file.
@@ -172,7 +172,8 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// Those of statvfs(3), and `Unsupported` if the file system does not report its size.
     fn space(&self, path: &Path) -> io::Result<(u64, u64)>;
 
-    /// From this many bytes on, it is cheaper to write data straight to its own file and sync that file than to write it twice.
+    /// The size from which on it is cheaper to write records directly to their segment and sync that file, than to write them to
+    /// the write-ahead log first and to the segment later.
     fn large_write_bytes(&self) -> usize {
         LARGE_WRITE_BYTES
     }
@@ -191,8 +192,8 @@ pub trait Disk: Clone + Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Whether Apache Kafka or a storage tool may use the files of a node between its starts. Only the node itself
-    /// uses a simulated disk.
+    /// Whether other programs, such as Apache Kafka or a storage tool, may change a node's files while the node is stopped. This is
+    /// false for a simulated disk, which only the node itself uses.
     fn is_shared(&self) -> bool {
         false
     }

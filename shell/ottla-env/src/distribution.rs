@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Four buckets for each power of two up to 2^32. The last bucket also takes all larger values.
+/// The number of buckets: four for each power of two up to 2^32. The last bucket also takes all larger values.
 const BUCKETS: usize = 124;
 
-/// Counts values by their size. A bucket's upper bound is at most a quarter above its values.
+/// A histogram of values. The upper bound of a bucket is at most 25 % above any value in it.
 #[derive(Debug)]
 pub struct Distribution {
     counts: [AtomicU64; BUCKETS],
@@ -30,7 +30,7 @@ impl Distribution {
     }
 }
 
-/// A [`Distribution`] at one time.
+/// A snapshot of the counts of a [`Distribution`].
 #[derive(Debug, Clone, Default)]
 pub struct BucketCounts {
     counts: Vec<u64>,
@@ -56,7 +56,7 @@ impl BucketCounts {
         self
     }
 
-    /// The least bucket bound that this many thousandths of the values do not exceed. 0 without values.
+    /// The upper bound of the bucket that contains the quantile `per_mille`, in thousandths. It is 0 if there are no values.
     pub fn quantile(&self, per_mille: u64) -> u64 {
         let (rank, mut seen) = ((self.count() * per_mille).div_ceil(1000).max(1), 0);
         let bucket = self.counts.iter().position(|count| {

@@ -58,7 +58,8 @@ pub(crate) struct NodeFailure {
 }
 
 struct FailureState {
-    /// Read before every acknowledgement, so it must not need the channel's lock.
+    /// Whether the node has failed. This is read before every acknowledgement, so it is an atomic flag beside the channel, whose
+    /// lock would be too slow.
     is_failed: AtomicBool,
     /// The node is shutting down in an orderly way.
     is_stopping: AtomicBool,

@@ -167,7 +167,7 @@ pub trait Env: Clone + Send + Sync + 'static {
         false
     }
 
-    /// Like [`Env::sleep`], but for fractions of a millisecond. It is that exact only in a task of
+    /// Like [`Env::sleep`], but for fractions of a millisecond. That precision is reached only in a task that was started with
     /// [`Env::spawn_dedicated`].
     fn nap(&self, duration: Duration) -> impl Future<Output = ()> + Send {
         self.sleep(duration)

@@ -15,9 +15,10 @@ pub const UPLOAD_PART_BYTES_MIN: usize = 5 << 20;
 /// A call that is under way.
 pub type StoreCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
 
-/// The objects below one URL. Dispatch is dynamic: a request costs far more than a box.
+/// An object store, with the objects below one URL. It is used through dynamic dispatch, because boxing a future costs nothing
+/// compared to a request.
 pub trait Store: Send + Sync + 'static {
-    /// The URL, for people. It has no secret.
+    /// The store's URL, for messages. It contains no credentials.
     fn url(&self) -> &str;
     /// Writes an object, and replaces any that has the name.
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> StoreCall<'a, ()>;
@@ -39,8 +40,8 @@ pub trait Store: Send + Sync + 'static {
     fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>>;
 }
 
-/// Calls [`Store::list`], and fails unless the page makes progress. A loop that lists after each page's last name therefore ends,
-/// also with a store or a gateway that ignores `after`.
+/// Calls [`Store::list`], and fails if the returned page does not advance past `after`. So a loop that continues after each page's
+/// last name always ends, even with a store or a gateway that ignores `after`.
 pub fn list_page<'a>(
     store: &'a dyn Store,
     folder: &'a str,

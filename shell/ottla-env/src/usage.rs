@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A field is `None` if the system does not tell it.
+/// The resources that this process uses. A field is `None` if the system does not report it.
 #[derive(Debug, Clone, Default)]
 pub struct ProcessUsage {
     pub processor_time: Option<Duration>,

@@ -34,7 +34,7 @@ pub struct NodeProcess {
 }
 
 impl NodeLaunch {
-    /// Prepares a start on the machine `env`.
+    /// Prepares the start of a node on the machine `env`, with the settings `layers`.
     pub fn new(env: SimEnv, layers: Layers) -> NodeLaunch {
         NodeLaunch { env, layers, task_name: "node" }
     }

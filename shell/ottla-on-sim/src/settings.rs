@@ -56,7 +56,7 @@ impl NodeSettings {
         self.0.iter().find(|(other, _)| other == key).map(|(_, value)| value.as_str())
     }
 
-    /// The settings in the form that a node starts with.
+    /// The settings as configuration layers, which is the form that a node starts with.
     pub fn layers(self) -> Layers {
         Layers::new(self.0.into_iter().map(|(key, value)| Setting::flag(key, value)))
     }

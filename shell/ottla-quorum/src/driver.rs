@@ -1,7 +1,7 @@
-//! Drives the consensus machine (`ottla-raft`) over the log `__cluster_metadata-0`. A loop waits for an event, then
-//! takes one synchronous step. The machine decides, and its actions are carried out in order.
+//! Drives the consensus machine (`ottla-raft`) over the log `__cluster_metadata-0`. A loop waits for an event, then takes one
+//! synchronous step. The state machine decides, and its actions are carried out in order.
 //!
-//! No action may overtake an earlier one, because the machine puts a disk write before each message that depends on it.
+//! No action may overtake an earlier one, because the state machine puts a disk write before each message that depends on it.
 //! Otherwise a vote could leave the node before it is on stable storage, and be given again after a crash.
 //!
 //! ```text
@@ -105,15 +105,15 @@ pub struct RaftDriver<E: Env> {
     seen: AppliedByNode,
     /// Wakes the loop: there is a new action, an append to wait for or an earlier deadline, or the driver has ended.
     work: Notify,
-    /// The queue is empty, or the driver has ended.
+    /// Notified when the queue of actions is empty, or the driver has ended.
     drained: Notify,
     /// Wakes [`RaftDriver::resign`] when all voters know that this leader resigned.
     resignation_known: Notify,
-    /// Rate-limits the warnings that a follower would otherwise cause with each fetch.
+    /// Rate-limits the warnings about failed reads, which a follower would otherwise cause with each fetch.
     read_warning: WarningPause,
     /// Whether all fetched snapshots provably continued this node's own metadata. `None` until a snapshot is fetched.
     is_history_unbroken: parking_lot::Mutex<Option<bool>>,
-    /// For tasks that send requests to peers.
+    /// A handle of this driver, for the tasks that it spawns to send requests to peers.
     this: Weak<Self>,
 }
 
@@ -229,7 +229,7 @@ impl<E: Env> RaftDriver<E> {
         self.end(&mut self.core.lock());
     }
 
-    /// The machine's clock, in monotonic milliseconds.
+    /// The time for the Raft state machine, in monotonic milliseconds.
     fn now_ms(&self) -> i64 {
         i64::try_from(self.env.now().as_millis()).unwrap_or(i64::MAX)
     }

@@ -40,7 +40,7 @@ pub enum QuorumMeasure {
     },
     /// A request to another replica begins.
     Requested,
-    /// That request has ended, with this many bytes in each direction.
+    /// A request to another replica has ended, with this many bytes sent and received.
     Exchanged {
         sent: usize,
         received: usize,

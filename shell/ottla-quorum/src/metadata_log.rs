@@ -19,8 +19,8 @@ pub const METADATA_FOLDER: &str = "__cluster_metadata-0";
 
 pub(crate) struct MetadataLog<E: Env> {
     pub(crate) partition: Arc<PartitionLog<E>>,
-    /// The high watermark that the data directory has stored. 0 if the log was not replicated: then only this node's
-    /// own disk moved the high watermark.
+    /// The high watermark that was stored on the disk when the log was opened. It is 0 if the log was not marked as replicated,
+    /// because its high watermark then says nothing about what the quorum has committed.
     pub(crate) committed: i64,
 }
 
@@ -51,7 +51,7 @@ impl<E: Env> MetadataLog<E> {
         Ok(Self { partition, committed })
     }
 
-    /// The machine's view of the log and its snapshots at startup. All of it is on stable storage.
+    /// The state machine's view of the log and its snapshots at startup. All of it is on stable storage.
     pub(crate) fn view(&self, snapshots: &[OffsetAndEpoch]) -> LogView {
         let offsets = self.partition.offsets();
         LogView {

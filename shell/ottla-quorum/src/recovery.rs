@@ -17,10 +17,10 @@ use ottla_raft::{ElectionState, NodeId, OffsetAndEpoch, VoterSet, quorum_state};
 use crate::driver::{damage, snapshot};
 use crate::metadata_log::{METADATA_FOLDER, MetadataLog};
 
-/// The first words of the file, with the version of its format.
+/// The first words of a file with saved metadata, including the version of its format.
 const HEADING: &str = "ottla-metadata 1";
-/// How far the new quorum jumps ahead, because the lost voters may have had more records than the saved copy. The jump is far
-/// larger than that: an idle quorum writes 63 million records a year. Broker epochs are offsets, so they rise too.
+/// The number of offsets that the new quorum skips, because the lost voters may have had more records than the saved copy. It is
+/// far more than they can have had: an idle quorum writes 63 million records a year. Broker epochs are offsets, so they rise too.
 const OFFSETS_SKIPPED: i64 = 1_000_000_000;
 const QUORUM_EPOCHS_SKIPPED: i32 = 100_000;
 /// Bytes to read at a time.
@@ -30,8 +30,8 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone, PartialEq)]
 pub struct SavedMetadata {
     pub cluster_id: String,
-    /// The end of the node's metadata log. Of two copies, that with the higher epoch is newer; then the offset decides.
-    /// A copy that has missed a recovery is older in any epoch.
+    /// The end offset and epoch of the node's metadata log. Of two saved copies, the one with the higher epoch is newer, and with
+    /// equal epochs the one with the higher offset. A copy from before a quorum recovery is always older than one from after it.
     pub end: OffsetAndEpoch,
     records: Vec<MetadataRecord>,
 }
@@ -113,7 +113,8 @@ impl SavedMetadata {
     }
 
     /// Writes the new quorum's first snapshot into the data directory of a stopped controller, and returns its end. The same saved
-    /// copy gives the same snapshot on every voter. `voters` is `None` if the configuration names them, as `listed`.
+    /// copy gives the same snapshot on every voter. If the configuration names the voters, `voters` is `None` and `listed` has
+    /// their ids.
     pub fn install<E: Env>(
         &self,
         env: &E,
@@ -140,7 +141,8 @@ impl SavedMetadata {
                 root.display()
             ));
         }
-        // The list keeps a voter that is started without its settings from electing itself.
+        // Write the voter ids into `quorum-state`, so that a voter that is later started without `controller.quorum.voters` does
+        // not elect itself.
         let listed = voters.is_none().then_some(listed);
         let election = quorum_state::format(&ElectionState { epoch, ..Default::default() }, listed);
         disk.replace_file(&folder.join(quorum_state::FILE), election.as_bytes()).map_err(failed)?;
@@ -167,7 +169,7 @@ pub fn give_up<E: Env>(
     })
 }
 
-/// Replays the batches of `chunk` that the machine does not have.
+/// Applies the batches of `chunk` that the controller's state machine has not applied yet.
 fn replay(machine: &mut Controller, chunk: &Bytes) -> Result<(), String> {
     for batch in batches(chunk) {
         let (header, batch) = batch.map_err(|error| error.to_string())?;

@@ -77,7 +77,7 @@ impl RaftStartError {
         )
     }
 
-    /// See [`OpenError::advised`].
+    /// Adds advice for the operator to a disk error; see [`OpenError::advised`].
     pub fn advised<D: Disk>(self, disk: &D) -> Self {
         match self {
             Self::Disk(error) => Self::Disk(error.advised(disk)),

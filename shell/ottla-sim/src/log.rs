@@ -17,7 +17,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 /// Lines below this level are not formatted unless they are printed.
 const LEAST: Level = Level::INFO;
 
-/// Name of the log event of a follower that truncates its log fully and starts again.
+/// The name of the event that a follower logs when it deletes its whole log and restarts it at another offset.
 const RESTART: &str = "log_restart";
 
 static INSTALLED: Once = Once::new();

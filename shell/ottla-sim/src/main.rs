@@ -82,7 +82,8 @@ fn plants(_args: &[String]) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// `plants [--seeds N] [--short] [--only NAME]`
+/// Runs the subcommand `plants [--seeds N] [--short] [--only NAME]`, which checks that the simulations detect deliberately injected
+/// bugs.
 #[cfg(feature = "planted")]
 fn plants(args: &[String]) -> ExitCode {
     let mut hunt = ottla_sim::plants::PlantSearch { seeds: 1000, short: false, only: None };

@@ -17,7 +17,8 @@ use crate::temporary_faults;
 
 /// The first seed that detects each bug, as written by `ottla-sim plants`.
 const KNOWN: &str = include_str!("../seeds/plants.tsv");
-/// With `--short`, the number of seeds to try after the known one. A change of the workload changes what a seed does.
+/// With `--short`, the number of seeds to try from the known one on. The known seed alone is not enough, because any change of the
+/// workload changes what a seed does.
 const WINDOW: u64 = 40;
 
 /// The scenario that can detect a planted bug.
@@ -31,9 +32,9 @@ pub enum PlantScenario {
     Quorum,
     Partition,
     Controller,
-    /// One node of the swarm scenario.
+    /// The swarm scenario (whole brokers under random faults) with one node.
     Alone,
-    /// Three nodes of the swarm scenario.
+    /// The swarm scenario with three nodes.
     Cluster,
     /// Three nodes with transactional clients.
     Transactions,
@@ -45,7 +46,7 @@ pub enum PlantScenario {
     QueueAlone,
     /// Three nodes with a share group.
     Queues,
-    /// Three nodes and their operator.
+    /// Three nodes, and a simulated operator who works on their disks and settings.
     Operator,
 }
 
@@ -107,8 +108,8 @@ impl PlantScenario {
         first.map(|found| (found.promise.to_owned(), found.text))
     }
 
-    /// The scenario in which a planted bug of transactions, consumer groups, compaction, queues or an operator's work has an
-    /// effect.
+    /// The scenario for a planted bug that only shows with special clients: transactions, consumer groups, compaction, share groups
+    /// or an operator. `None` for all other bugs.
     fn focused_on(plant: Plant) -> Option<PlantScenario> {
         match plant {
             Plant::GroupAnsweredEarly
@@ -272,8 +273,8 @@ impl std::fmt::Display for SearchedPlant {
     }
 }
 
-/// Searches for every planted bug that has no test, and prints a table. Returns whether all were detected, and whether
-/// the same seeds without a bug are free of violations.
+/// Searches for every planted bug that has no test of its own, and prints a table. Returns true if all bugs were detected, and the
+/// same seeds have no violations with the bugs switched off.
 pub fn search_all(options: &PlantSearch) -> bool {
     std::panic::set_hook(Box::new(|_| {}));
     println!(

@@ -11,14 +11,14 @@ use crate::scenarios::{
     quorum, swarm,
 };
 
-/// The scenario, or part of the system, that is simulated. This is the value of `--height`.
+/// The scenario to simulate, which may cover only a part of the system. It is chosen with `--height`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scenario {
     /// The whole broker, with clients on the network.
     Broker,
     /// The log alone.
     Log,
-    /// The log alone, with all operations and faults.
+    /// The log alone, with all of its operations (append, read, truncate, delete) and all disk faults.
     LogLife,
     /// One shard of the group coordinator alone.
     GroupLife,
@@ -249,7 +249,7 @@ pub fn replay(seed: u64, plan: &RunPlan) -> String {
     format!("cargo run -p ottla-sim -- run --height {scenario} --flush {flush} --seed {seed}")
 }
 
-/// Figures of one seed for programs, separated by tabs, with the first violated invariant at the end.
+/// The result of one seed as a line of tab-separated values for programs, with the first violated invariant at the end.
 fn row(seed: u64, report: &ScenarioReport) -> String {
     let numbers = [
         seed,
@@ -268,7 +268,7 @@ fn row(seed: u64, report: &ScenarioReport) -> String {
     row
 }
 
-/// Figures of one seed for people.
+/// The result of one seed as a human-readable line.
 pub fn line(seed: u64, report: &ScenarioReport) -> String {
     let mut line = format!(
         "seed {seed}: {} acknowledged, {} observed, {} read back, {} power cuts, {} kills, {} ms",

@@ -30,7 +30,7 @@ pub struct ScenarioReport {
     pub tiered: swarm::TierCounts,
     /// Virtual time of the run.
     pub took_ms: u64,
-    /// Steps of tasks, if they are counted.
+    /// The number of times that tasks were polled, if the scenario counts that.
     pub steps: u64,
     /// Options that the seed chose.
     pub choice: String,

@@ -46,7 +46,8 @@ pub enum TemporaryFault {
     Panic,
 }
 
-/// Maximum number of successful calls before one fails, and of panic points that a task passes before it panics.
+/// The maximum number of disk calls that succeed before one fails. The next constant is the maximum number of panic points (places
+/// where the simulator can inject a panic) that a task passes before it panics.
 const CALLS_MAX: u64 = 80;
 const POINTS_MAX: [u64; 3] = [30, 300, 3_000];
 /// Maximum free bytes of a full disk, and maximum number of files that can still be opened.

@@ -19,9 +19,9 @@ const NOTHING: i64 = -1;
 struct CommittedOffsets {
     /// Commits without a response yet: offset, client, time.
     attempted: Vec<(i64, Name, u64)>,
-    /// Acknowledged commits: offset, time, and time of the acknowledgement of a later commit.
+    /// The acknowledged commits, each with its offset, its time, and the time at which a later commit was acknowledged.
     answered: Vec<(i64, u64, Option<u64>)>,
-    /// Whether the history has the start of each commit.
+    /// Whether the history also records when each commit was sent, and not only its acknowledgement.
     has_attempts: bool,
 }
 
@@ -71,7 +71,7 @@ impl CommittedOffsets {
             }
         }
         if self.answered.is_empty() {
-            // Nothing was committed before, so earlier requests may get this answer.
+            // This is the first commit, so an OffsetFetch that was sent before it may still return no offset.
             self.answered.push((NOTHING, 0, Some(event.t)));
         }
         let surplus = self.answered.len().saturating_sub(REPLACED_MAX);
@@ -79,7 +79,7 @@ impl CommittedOffsets {
         self.answered.push((o, event.t, None));
     }
 
-    /// Reason why the response is wrong, for a request that was sent at `since`.
+    /// Why it is wrong that an OffsetFetch that was sent at `since` returned the offset `o`. `None` if that is allowed.
     fn contradiction(&self, o: i64, since: u64) -> Option<String> {
         let valid = |replaced: &Option<u64>| replaced.is_none_or(|at| at >= since);
         let mut answered = self.answered.iter().filter(|(_, _, replaced)| valid(replaced));
@@ -91,7 +91,8 @@ impl CommittedOffsets {
         }
         let least = answered.clone().map(|(o, ..)| *o).min();
         if !self.has_attempts {
-            // Without the start of each commit, only an offset that went back is certainly wrong.
+            // The history does not record unacknowledged commits, so an unknown offset may be one of them. Only an offset that went
+            // back is certainly wrong.
             return least
                 .filter(|least| o < *least)
                 .map(|least| format!("{least} was committed before"));

@@ -10,8 +10,8 @@ use crate::verdict::FoundViolations;
 
 pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
     let none = Name::default();
-    // Topic id of each value: the one it was sent to, or else, if that topic was deleted later, the one that
-    // acknowledged it.
+    // Find the topic id of each value. It is the id that the producer sent the value to. If the producer named none, and the topic
+    // that acknowledged the value was deleted later, it is that topic's id.
     let mut topic_ids: BTreeMap<Name, Name> = BTreeMap::new();
     for (at, facts) in &case.places {
         if case.deleted_topics.contains(&(at.topic, at.id)) {

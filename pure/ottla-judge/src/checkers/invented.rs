@@ -1,4 +1,4 @@
-//! Consumers get only records that were sent, and only from the partition they were sent to.
+//! Checks that consumers get only records that were sent, and only from the partition that they were sent to.
 //!
 //! Sources: KAFKA-19012 (a buffer that was used again), bit rot. The CRC finds a corrupt
 //! byte, so it is never served.

@@ -14,13 +14,13 @@ struct NewestOwner {
     generation: i64,
     member: Name,
     who: Name,
-    /// Time at which it knew of its assignment.
+    /// The time at which the owner learned of its assignment.
     since: u64,
 }
 
 pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
     let mut owners: BTreeMap<(Name, Name, i32), NewestOwner> = BTreeMap::new();
-    // Start of each client's last commit.
+    // The time at which each client sent its last commit.
     let mut began = BTreeMap::new();
     for event in &case.events {
         match event.what {

@@ -10,7 +10,8 @@ use crate::event::{RecordPlace, What};
 use crate::names::Name;
 use crate::verdict::FoundViolations;
 
-/// Of one transaction: a value that the final read found, and a value that it did not find although nothing was deleted.
+/// Evidence that a transaction is only partly visible: one of its values that the final read of the log found, and one that it did
+/// not find although nothing was deleted.
 #[derive(Default)]
 struct Halves {
     there: Option<Name>,

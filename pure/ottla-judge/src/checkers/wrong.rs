@@ -1,5 +1,5 @@
-//! No client got a response that a correct broker never sends: a sequence error for a producer that kept the order, a
-//! batch that cannot be decoded, or a refused start on an intact disk.
+//! Checks that no client got a response that a correct broker never sends, such as a sequence error for a producer that kept the
+//! order or a batch that cannot be decoded, and that no node refused to start on an intact disk.
 //!
 //! Sources: KIP-360, KAFKA-8335. The writer of the history detects these itself.
 

@@ -6,7 +6,7 @@
 use super::violation;
 use crate::verdict::Violation;
 
-/// Separates a copied record's own name from the value of its original.
+/// Separates the two parts of a copied record's value: its own unique name, and the value of the input record.
 pub const COPY_SIGN: char = '>';
 
 /// Compares a partition with its copy.
@@ -14,8 +14,8 @@ pub const COPY_SIGN: char = '>';
 pub struct Copied;
 
 impl Copied {
-    /// `originals` are the committed records with their offsets. `copies` are the values of the committed copies.
-    /// The group has committed the offset `committed`, or -1.
+    /// Checks the output against the input. `originals` are the committed input records with their offsets, and `copies` are the
+    /// values of the committed output records. `committed` is the group's committed input offset, or -1.
     pub fn holds(
         partition: &str,
         originals: &[(i64, String)],

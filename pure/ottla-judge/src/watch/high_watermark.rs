@@ -11,7 +11,7 @@ use crate::verdict::Violation;
 /// The latest high watermarks.
 #[derive(Debug, Default)]
 pub struct HighWatermark {
-    /// By log, node and run of its process.
+    /// The last reported high watermark for each log, node and run of that node's process.
     known: BTreeMap<(LogId, NodeNumber, u64), i64>,
 }
 

@@ -11,7 +11,7 @@ use crate::verdict::Violation;
 pub struct InSync;
 
 impl InSync {
-    /// The controller has `node` in the ISR, and its log ends at `end`.
+    /// Checks that `node`, which the controller has in the ISR and whose log ends at `end`, has all `committed` records.
     pub fn is_in(log: LogId, node: NodeNumber, end: i64, committed: i64) -> Option<Violation> {
         if end >= committed {
             return None;

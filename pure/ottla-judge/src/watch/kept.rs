@@ -19,7 +19,8 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// `acknowledged` has the time and the value of each acknowledgement in a partition.
+    /// Checks that each acknowledged value of a partition is served, is set aside as allowed, or was destroyed by the operator.
+    /// `acknowledged` has the time and the value of each acknowledgement.
     pub fn holds(
         &self,
         partition: &str,

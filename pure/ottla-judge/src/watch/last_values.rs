@@ -18,7 +18,7 @@ pub struct KeyedValue {
 /// The writes to one compacted partition. Aborted ones are not reported.
 #[derive(Debug, Default)]
 pub struct LastValues {
-    /// With their offsets.
+    /// The records that are known to be committed, with their offsets.
     committed: BTreeSet<(i64, KeyedValue)>,
     /// Records that may be in the log, at any offset.
     doubtful: BTreeSet<KeyedValue>,
@@ -60,7 +60,7 @@ impl LastValues {
         None
     }
 
-    /// The table that a reader builds from a log. It is the same for all replicas, however far each is compacted.
+    /// The latest value of each key in a log. This must be the same for all replicas, however far each is compacted.
     pub fn table(found: &[(i64, KeyedValue)]) -> BTreeMap<&str, &str> {
         let last = last_of_each_key(found).into_iter();
         last.filter_map(|(key, (_, record))| Some((key, record.value.as_deref()?))).collect()

@@ -15,7 +15,7 @@ pub struct OneLeader {
 }
 
 impl OneLeader {
-    /// `node` leads the log, or another node reports it as the leader.
+    /// Notes that `node` leads the log in `epoch`, and returns a violation if that epoch already has another leader.
     pub fn leads(&mut self, log: LogId, epoch: i32, node: NodeNumber) -> Option<Violation> {
         let leader = *self.leaders.entry((log, epoch)).or_insert(node);
         if leader == node {

@@ -23,7 +23,7 @@ pub struct OneVote {
 }
 
 impl OneVote {
-    /// `node` stores `new`.
+    /// Notes that `node` stores the election state `new`, and checks it against the previous one.
     pub fn writes(&mut self, node: NodeNumber, new: Ballot) -> Option<Violation> {
         let old = self.written.insert(node, new).unwrap_or_default();
         let fell = new.epoch < old.epoch;
@@ -35,7 +35,7 @@ impl OneVote {
         None
     }
 
-    /// `node` tells the candidate `to` that it votes for it in `epoch`.
+    /// Notes that `node` grants its vote in `epoch` to the candidate `to`, and checks that this vote is allowed.
     pub fn grants(&mut self, node: NodeNumber, epoch: i32, to: NodeNumber) -> Option<Violation> {
         let first = *self.given.entry((node, epoch)).or_insert(to);
         if first == to {

@@ -55,8 +55,9 @@ impl Files {
 pub struct SameFiles;
 
 impl SameFiles {
-    /// Compares the replicas of one partition, in the part of `promised` that all of them have. Below the log start offset,
-    /// replicas may differ, because one may keep records that it never had to truncate. Replicas without batches are ignored.
+    /// Compares the replicas of one partition, in those offsets of `promised` that all of them have. Below the log start offset
+    /// replicas may differ, because a replica may still have divergent records there that it never had to truncate. Replicas
+    /// without batches are ignored.
     pub fn all(
         what: &str,
         by_node: &BTreeMap<NodeNumber, Files>,

@@ -10,7 +10,8 @@ use crate::verdict::Violation;
 pub struct Stable;
 
 impl Stable {
-    /// `holders` have all `committed` records on stable storage. At least `enough` nodes must have them.
+    /// Checks that at least `enough` nodes have the committed records on stable storage. `holders` are the nodes that have all
+    /// `committed` records there.
     pub fn holds(
         log: LogId,
         committed: usize,

@@ -3,7 +3,7 @@
 use ottla_judge::{Event, History, RecordPlace, What};
 use ottla_random::SplitMix;
 
-/// An event that owns its texts.
+/// An event with owned strings.
 pub(crate) type Owned = Event<String>;
 
 #[derive(Default, Clone)]

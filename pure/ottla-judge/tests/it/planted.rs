@@ -43,7 +43,7 @@ fn every_anomaly_can_be_planted() {
     }
 }
 
-/// Breaks one promise. Returns false if this history has no suitable event.
+/// Injects an anomaly that violates the guarantee `promise`. Returns false if this history has no suitable event.
 fn plant(promise: &str, events: &mut Vec<Owned>, dice: &mut SplitMix) -> bool {
     match promise {
         "lost" => lose(events, dice),
@@ -129,7 +129,7 @@ fn give_another_value(events: &mut [Owned], dice: &mut SplitMix) -> bool {
         dice,
         |event| matches!(&event.what, What::Send { at, v: sent } if *at == place && *sent != v),
     );
-    // Another event must have the correct value.
+    // Change the value only if another event has the original value at this offset, so that the two contradict each other.
     let known = events.iter().enumerate().any(|(index, event)| match &event.what {
         What::Ack { at, o: acked, .. } => (at, *acked) == (&place, o),
         What::Final { at, o: last, .. } => (at, *last) == (&place, o),

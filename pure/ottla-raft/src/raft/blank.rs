@@ -26,7 +26,7 @@ impl Raft {
         if self.election.is_blank() { 0 } else { self.election.votes_from }
     }
 
-    /// Whether this replica may have led `epoch`, or voted in it, before it lost its disk.
+    /// Whether this replica may have led `epoch`, or voted in it, and no longer knows that because it has lost its disk.
     pub(super) fn may_have_forgotten(&self, epoch: i32) -> bool {
         self.is_blank() || epoch < self.votes_from()
     }
@@ -56,7 +56,7 @@ impl Raft {
         }
     }
 
-    /// Handles a voter's answer to [`Raft::ask_for_log_state`].
+    /// Handles a voter's response to [`Raft::ask_for_log_state`].
     pub(super) fn log_state_answered(
         &mut self,
         now_ms: i64,
@@ -99,8 +99,8 @@ impl Raft {
         self.role = RaftRole::Unattached { election_due_ms: due_ms };
     }
 
-    /// Called with the leader's high watermark, which covers all records that this voter may have
-    /// acknowledged before it lost its disk. Once they are on its disk again, it takes part in elections.
+    /// Lets a blank voter take part in elections once it has stored all records below the leader's high watermark. These include
+    /// all committed records that it may have acknowledged before it lost its disk.
     pub(super) fn end_blank_state(&mut self, high_watermark: i64, out: &mut Vec<RaftAction>) {
         let waits = self.is_blank() || self.election.has_given_up();
         if waits && high_watermark >= 0 && self.log.durable >= high_watermark {
@@ -120,7 +120,8 @@ impl Raft {
         }
     }
 
-    /// The voters by the state of their logs. `None` unless that is why the quorum has no leader.
+    /// Groups the voters by the state of their logs, for a warning. `None` unless voters without data are the reason why the quorum
+    /// has no leader.
     pub fn voter_logs(&self, now_ms: i64) -> Option<VoterLogs> {
         let is_led = match &self.role {
             RaftRole::Leader(_) => true,

@@ -1,4 +1,4 @@
-//! Answers of the leader to fetches. If there is nothing new, it delays the answer (KIP-595, KIP-630).
+//! The leader's responses to Fetch and FetchSnapshot. If the leader has nothing new, it delays the response (KIP-595, KIP-630).
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
@@ -10,8 +10,8 @@ use crate::raft::Raft;
 use crate::role::RaftRole;
 use crate::role::leader::DelayedFetch;
 
-/// The limit of delayed fetches per replica. With a limit of one, a node and a clone of it would keep ending each other's wait, in
-/// a busy loop.
+/// The maximum number of delayed fetches per replica. With a maximum of one, the fetches of a node and of a clone of it would keep
+/// displacing each other, in a busy loop.
 const DELAYED_MAX: usize = 8;
 
 impl Raft {
@@ -55,7 +55,7 @@ impl Raft {
         if is_invalid { Some(ErrorCode::InvalidRequest) } else { self.reject_follower(fetch.epoch) }
     }
 
-    /// Only the leader of the sender's epoch answers.
+    /// The error for a fetch in `epoch`, or `None` if this replica is the leader of that epoch.
     fn reject_follower(&self, epoch: i32) -> Option<ErrorCode> {
         if epoch < self.election.epoch {
             Some(ErrorCode::FencedLeaderEpoch)
@@ -68,8 +68,8 @@ impl Raft {
         }
     }
 
-    /// Records the progress of the replica. Called when the fetch arrives, not when it is answered: a
-    /// delayed answer does not show that the replica is still alive.
+    /// Records the progress of the replica. Called when the fetch arrives, not when it is answered: a delayed response does not
+    /// show that the replica is still alive.
     fn note_fetch(&mut self, now_ms: i64, fetch: &QuorumFetch, out: &mut Vec<RaftAction>) {
         if self.log.fetchable(fetch.at) == Fetchable::Valid
             && let RaftRole::Leader(leader) = &mut self.role
@@ -80,7 +80,7 @@ impl Raft {
         }
     }
 
-    /// Builds the answer from the current log.
+    /// Builds the response from the current log.
     fn reply_to(&self, fetch: &QuorumFetch) -> FetchReply {
         let mut reply = self.empty_reply(ErrorCode::None);
         let mut fetchable = self.log.fetchable(fetch.at);
@@ -116,7 +116,7 @@ impl Raft {
         }
     }
 
-    /// Delays the answer until there are new records, and at most for `max_wait_ms`.
+    /// Delays the response until there are new records, and at most for `max_wait_ms`.
     fn delay(
         &mut self,
         now_ms: i64,

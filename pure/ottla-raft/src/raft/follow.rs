@@ -47,8 +47,8 @@ impl Raft {
         true
     }
 
-    /// Pauses the fetches for a moment, or until this node has applied all committed records. Until then
-    /// the leader would answer at once and without news, because the fetch carries an old high watermark.
+    /// Pauses the fetches for a moment, or until this node has applied all committed records. A fetch reports the applied offset as
+    /// its high watermark, so until then the leader would respond at once with nothing new.
     fn pause_fetches(&mut self, now_ms: i64) {
         let until_ms = now_ms + self.settings.retry_backoff_ms.max(1);
         if let RaftRole::Follower(follower) = &mut self.role {
@@ -78,8 +78,8 @@ impl Raft {
     /// Truncates the records that the leader does not have. Committed ones are never among them.
     fn truncate_to_leader(&mut self, diverging: OffsetAndEpoch, out: &mut Vec<RaftAction>) {
         let to = self.log.truncation(diverging);
-        // If this log begins after the leader's diverging offset, it cannot truncate there and would repeat the fetch forever. So
-        // the lower of the two offsets is checked.
+        // Compare the lower of the two offsets with the committed records. If this log begins after the leader's diverging offset,
+        // it cannot be truncated there, and the replica would otherwise repeat the fetch forever.
         let agreed = to.min(diverging.offset);
         if agreed < self.ever_committed() {
             return self.report_lost_records(agreed, out);

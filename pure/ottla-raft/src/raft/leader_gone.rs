@@ -10,13 +10,14 @@ use crate::raft::Raft;
 use crate::replica::NodeId;
 use crate::role::RaftRole;
 
-/// The stagger between the early elections of two voters. All voters learn of the leader's death at the same moment, and if they
-/// asked for votes at once, each would vote for itself. It is far longer than a pre-vote takes, which needs no disk.
+/// The delay between the early elections of two consecutive voters. All voters learn of the leader's death at the same moment, and
+/// if they all asked for votes at once, each would vote for itself. The delay is far longer than a pre-vote takes, which needs no
+/// disk write.
 const TURN_MS: i64 = 50;
 
 impl Raft {
-    /// Starts an election soon, if this replica follows that leader. Does so once: if the other voters
-    /// reject it, only the fetch timeout starts another one, until the leader has answered again.
+    /// Schedules an early election if this replica follows that leader. This happens only once until the leader responds again: if
+    /// the other voters reject the election, the next one waits for the fetch timeout.
     pub(super) fn leader_gone(&mut self, now_ms: i64, leader: NodeId, epoch: i32) {
         let is_current = (self.election.leader, self.election.epoch) == (Some(leader), epoch);
         if !is_current || self.misses_leader() {
@@ -36,9 +37,9 @@ impl Raft {
         self.missed_in == Some(self.election.epoch)
     }
 
-    /// A voter rejected the pre-vote of an early election. It may learn of the leader's end a moment later, so it is
-    /// asked again after a pause. If it is the leader, the report was wrong. Returns whether the voter may be asked
-    /// again at once.
+    /// Handles a voter's rejection of the pre-vote of an early election. That voter may learn of the leader's death a moment later,
+    /// so it is asked again after a pause. If the rejection comes from the leader itself, the leader is alive. Returns whether the
+    /// voter may be asked again at once.
     pub(super) fn early_election_rejected(
         &mut self,
         now_ms: i64,

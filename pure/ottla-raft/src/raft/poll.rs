@@ -10,7 +10,7 @@ use crate::raft::Raft;
 use crate::replica::{Endpoint, NodeId, ReplicaKey};
 use crate::role::RaftRole;
 
-/// Limit of role changes in one call. More would be a bug of this machine.
+/// The maximum number of role changes in one call. More would mean a bug in this state machine.
 const ROLE_CHANGES_MAX: usize = 16;
 
 impl Raft {
@@ -130,7 +130,7 @@ impl Raft {
         }
     }
 
-    /// Fetches from the leader. While that does not answer, asks other replicas for a newer leader.
+    /// Fetches from the leader. While the leader does not respond, this asks other replicas whether there is a newer leader.
     fn fetch_from_leader(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
         let Some(leader) = self.election.leader else { return };
         if self.peers.is_backing_off(leader, now_ms) {
@@ -145,8 +145,8 @@ impl Raft {
         self.send_to(now_ms, leader, endpoint, request, out);
     }
 
-    /// Looks for the leader. Any request will do, because every response names the current leader. A blank voter asks about the
-    /// other voters' logs, and any other replica fetches.
+    /// Looks for the leader. Any request will do, because every response names the current leader. A voter with an empty directory
+    /// asks about the other voters' logs, and any other replica fetches.
     fn look_for_leader(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
         if self.is_blank() {
             self.ask_for_log_state(now_ms, out);
@@ -187,9 +187,9 @@ impl Raft {
         self.send_to(now_ms, id, endpoint, request, out);
     }
 
-    /// A fetch tells the leader that this replica has all records below its offset. A controller may only
-    /// say that once they are on stable storage: the leader may have made it a voter, and the record of
-    /// that may not have arrived yet. Nothing is fetched while a snapshot is being installed.
+    /// Whether this replica may send a fetch, which tells the leader that it has all records below the fetch offset. A controller
+    /// must first have them on stable storage, even as an observer, because the leader may already have made it a voter. No replica
+    /// fetches while it installs a snapshot.
     fn may_fetch(&self) -> bool {
         let installing = match &self.role {
             RaftRole::Follower(follower) => {

@@ -1,4 +1,4 @@
-//! BeginQuorumEpoch, EndQuorumEpoch, and the leader that every response names (KIP-595).
+//! Handles BeginQuorumEpoch and EndQuorumEpoch, and learns of new leaders from the leader id and epoch in every response (KIP-595).
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
@@ -67,7 +67,7 @@ impl Raft {
         }
     }
 
-    /// A request named `leader` as the leader of `epoch`, which is not below the current epoch.
+    /// Handles a request that names `leader` as the leader of `epoch`, which is not below the current epoch.
     fn leader_announced(
         &mut self,
         now_ms: i64,
@@ -137,7 +137,7 @@ impl Raft {
             Some(leader) if is_new && !endpoints.is_empty() => {
                 self.become_follower(now_ms, epoch, leader, endpoints, out);
             }
-            // Its address is not known. It will send it with BeginQuorumEpoch.
+            // The new epoch has no known leader, or the leader's address is unknown. The leader will send it with BeginQuorumEpoch.
             Some(_) | None if epoch > ours => {
                 self.become_unattached(now_ms, epoch, leader, out);
             }
@@ -159,8 +159,8 @@ impl Raft {
             return None;
         }
         if epoch < self.election.epoch || error == ErrorCode::UnknownLeaderEpoch {
-            // A fetching replica backs off from this peer and asks others first. The peer may be its leader that has lost its disk,
-            // and would give the same answer at once.
+            // A fetching replica backs off from this peer and asks other peers first. The peer may be this replica's former leader
+            // after the loss of its disk, and would then send the same response again at once.
             return Some(!matches!(self.role, RaftRole::Unattached { .. } | RaftRole::Follower(_)));
         }
         let endpoints = match leader {
@@ -185,7 +185,8 @@ impl Raft {
             return if error == ErrorCode::None { None } else { Some(true) };
         }
         match error {
-            // A replica on another disk answers InvalidVoterKey, and would do so again.
+            // A node with a new disk rejects requests for its former directory id with InvalidVoterKey. An immediate retry would
+            // get the same error.
             ErrorCode::BrokerNotAvailable
             | ErrorCode::InvalidRequest
             | ErrorCode::InvalidVoterKey => Some(false),

@@ -27,8 +27,8 @@ impl Raft {
             self.role = RaftRole::Candidate { tally, election_due_ms };
             self.become_leader(now_ms, out);
         } else if known.leader == Some(self.me.id) {
-            // It may have lost records that were not on stable storage. So it must not append to this epoch
-            // again.
+            // This replica was the leader before the restart, and may have lost records that were not on stable storage. So it must
+            // not append in this epoch again, and resigns.
             self.leader_endpoints = self.endpoints.clone();
             let unacknowledged = self.other_voters();
             self.role =
@@ -64,7 +64,7 @@ impl Raft {
         }
     }
 
-    /// `leader` may be given without a known address.
+    /// Changes to the role without a reachable leader. `leader` is set if the leader's id is known but its address is not.
     pub(super) fn become_unattached(
         &mut self,
         now_ms: i64,
@@ -73,8 +73,8 @@ impl Raft {
         out: &mut Vec<RaftAction>,
     ) {
         let election_due_ms = match &self.role {
-            // The timeout goes on. Otherwise a replica that keeps hearing of newer epochs would never start
-            // an election.
+            // Keep the running election timer. Otherwise a replica that keeps hearing of newer epochs would never start an
+            // election.
             RaftRole::Candidate { election_due_ms, .. }
             | RaftRole::Unattached { election_due_ms }
             | RaftRole::Resigned { election_due_ms, .. } => *election_due_ms,
@@ -112,7 +112,7 @@ impl Raft {
             out,
         );
         if was_known {
-            // The leader's address is new.
+            // The leader is the same, but the driver must be told its new address.
             out.push(RaftAction::LeaderChanged { epoch, leader: Some(leader), is_me: false });
         }
         if planted(Plant::CutToHighWatermark) && self.log.end > self.committed {
@@ -154,8 +154,8 @@ impl Raft {
         }
     }
 
-    /// The first record of the epoch names the leader. Records that are not committed yet are committed only
-    /// together with it.
+    /// Becomes the leader and appends the `LeaderChange` record that begins the epoch. Uncommitted records of earlier epochs are
+    /// committed only together with that record.
     pub(super) fn become_leader(&mut self, now_ms: i64, out: &mut Vec<RaftAction>) {
         let RaftRole::Candidate { tally, .. } = &self.role else {
             panic!("only a candidate can become leader")
@@ -210,12 +210,12 @@ impl Raft {
         })
     }
 
-    /// A vote stays valid for its whole epoch.
+    /// This replica's vote, if `epoch` is still the epoch in which it voted. A vote stays valid for its whole epoch.
     fn vote_kept_in(&self, epoch: i32) -> Option<ReplicaKey> {
         if epoch == self.election.epoch { self.election.voted } else { None }
     }
 
-    /// Forgets requests that were sent in the old role, and rejects those that still wait for an answer.
+    /// Forgets requests that were sent in the old role, and rejects those that still wait for a response.
     fn leave_role(&mut self, out: &mut Vec<RaftAction>) {
         self.peers.reset();
         self.own_request.correlation = None;
@@ -240,14 +240,15 @@ impl Raft {
         }
     }
 
-    /// The random part keeps two voters from starting elections at the same time again and again.
+    /// The time at which the next election timeout ends. A random part keeps two voters from starting elections at the same time
+    /// again and again.
     pub(super) fn election_due(&mut self, now_ms: i64) -> i64 {
         let timeout_ms = self.settings.election_timeout_ms;
         now_ms + timeout_ms + self.random.below_i64(timeout_ms)
     }
 
-    /// All followers time out at the same moment when the leader dies. The random part keeps them from starting elections in the
-    /// same epoch, which none would win. It only shortens the timeout, so that it is never longer than configured.
+    /// The time at which the fetch timeout ends. A random part keeps the followers of a dead leader from all starting elections in
+    /// the same epoch, which none would win. That part only shortens the timeout, so that it is never longer than configured.
     pub(super) fn fetch_due(&mut self, now_ms: i64) -> i64 {
         let timeout_ms = self.settings.fetch_timeout_ms;
         now_ms + timeout_ms - self.random.below_i64((timeout_ms / 4).max(1))

@@ -40,7 +40,7 @@ impl Raft {
         self.answer_delayed(now_ms, out);
     }
 
-    /// The voter set for the log. `None` if the quorum already has that version.
+    /// The voter set that the upgrade writes to the log. `None` if the quorum already has that `kraft.version`.
     fn upgraded(&self, version: i16) -> Result<Option<VoterSet>, ErrorCode> {
         let RaftRole::Leader(leader) = &self.role else {
             return Err(ErrorCode::NotLeaderOrFollower);
@@ -62,7 +62,7 @@ impl Raft {
         };
         let mut voters = Vec::new();
         for voter in self.voters.latest().iter() {
-            // A voter that has not reported itself yet will do so soon, if it can.
+            // Reject the upgrade while a voter has not reported its directory id. A voter that supports KIP-853 will do so soon.
             let named = reported_voter(voter).ok_or(ErrorCode::InvalidUpdateVersion)?;
             let reachable = self.check_supports(&named, version);
             reachable.map_err(|_| ErrorCode::InvalidUpdateVersion)?;

@@ -29,7 +29,7 @@ impl Raft {
         out.push(RaftAction::ReplyVote { token, reply });
     }
 
-    /// Errors that do not depend on the role.
+    /// The error for a Vote request that is invalid whatever this replica's role is.
     fn reject_vote(&self, vote: &Vote) -> Option<ErrorCode> {
         // A candidate's epoch is new, so its log has no record of it. A pre-vote names the current epoch,
         // which may have records.
@@ -154,7 +154,7 @@ impl Raft {
         true
     }
 
-    /// The voter does not support pre-votes (before KIP-996). Asks for real votes at once.
+    /// Handles a voter that does not support pre-votes (before KIP-996): this replica skips the pre-vote and asks for real votes.
     pub(super) fn vote_unsupported(
         &mut self,
         now_ms: i64,

@@ -19,8 +19,8 @@ pub(super) struct OwnVoterRequest {
     pub(super) due_ms: i64,
     /// Correlation id of the request that is not answered yet.
     pub(super) correlation: Option<u64>,
-    /// The last epoch whose leader has this voter's directory id and endpoints. Used while the log does not
-    /// hold the voters.
+    /// The last epoch in which this voter has reported its directory id and endpoints to the leader. It is used only while the log
+    /// does not hold the voters (`kraft.version` 0).
     pub(super) reported: Option<i32>,
 }
 
@@ -88,7 +88,8 @@ impl Raft {
             if let RaftRole::Leader(leader) = &mut self.role
                 && is_configured
             {
-                // The configuration names the voters. The leader only remembers the report.
+                // With `kraft.version` 0 the configuration names the voters, so the leader keeps the update in memory and writes no
+                // record.
                 let voters = self.voters.latest().clone();
                 if voters.get(update.voter.key.id).is_some() {
                     leader.reported.insert(update.voter.key.id, update.voter);
@@ -121,12 +122,12 @@ impl Raft {
         if is_committed { Ok(()) } else { Err(ErrorCode::RequestTimedOut) }
     }
 
-    /// Whether the quorum can use that voter.
+    /// Returns an error unless the quorum can use this voter at its current `kraft.version`.
     fn check_usable(&self, voter: &Voter) -> Result<(), ErrorCode> {
         self.check_supports(voter, self.kraft_version())
     }
 
-    /// The same for a quorum at `version`.
+    /// Returns an error unless the quorum could use this voter at the `kraft.version` `version`.
     pub(super) fn check_supports(&self, voter: &Voter, version: i16) -> Result<(), ErrorCode> {
         let (lowest, highest) = voter.kraft_versions;
         let has_version = (lowest..=highest).contains(&version);
@@ -139,7 +140,8 @@ impl Raft {
         }
     }
 
-    /// Appends the new set. Answers at once if `early`, otherwise when it is committed.
+    /// Appends the new voter set to the log. The request is answered at once if `early` is set, and otherwise when the set is
+    /// committed.
     fn change_voters(
         &mut self,
         now_ms: i64,
@@ -172,7 +174,8 @@ impl Raft {
             let reply = self.answer(ErrorCode::None);
             out.push(RaftAction::Reply { token, reply });
         }
-        // The new set may be smaller, and already have a majority.
+        // Recompute the high watermark, because the new voter set may be smaller, so that a majority of it already has more
+        // records.
         self.advance(now_ms, out);
         self.answer_delayed(now_ms, out);
     }
@@ -194,7 +197,7 @@ impl Raft {
         }
     }
 
-    /// Called when this replica stops leading. It does not know whether the change will be committed.
+    /// Fails the pending request to change the voters when this replica stops leading. The change may still be committed later.
     pub(super) fn reject_change(&mut self, out: &mut Vec<RaftAction>) {
         let RaftRole::Leader(leader) = &mut self.role else { return };
         if let Some(token) = leader.changing.take() {
@@ -203,8 +206,8 @@ impl Raft {
         }
     }
 
-    /// Lets this replica ask to join the voters, until it is one. Unlike with `auto_join`, it replaces no voter with its
-    /// id, and it stays out once it is removed.
+    /// Makes this replica ask the leader to add it to the voters, until it has become one. Unlike with `auto_join`, it does not
+    /// replace a voter that has its node id, and it does not ask again after it is removed.
     pub fn join_once(&mut self) {
         self.joins_once = !self.is_voter();
     }

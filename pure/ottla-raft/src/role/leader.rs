@@ -31,8 +31,8 @@ pub struct ReplicaProgress {
 }
 
 impl ReplicaProgress {
-    /// A replica that has reached the leader's log end of its previous fetch was caught up at that fetch
-    /// (Kafka's rule).
+    /// Records a fetch from `offset`. As in Kafka, a replica that has reached the log end offset that the leader had at its
+    /// previous fetch counts as caught up at the time of that fetch.
     fn fetched(&mut self, offset: i64, leader_end: i64, now_ms: i64) {
         if offset >= leader_end {
             self.caught_up_ms = Some(now_ms).max(self.caught_up_ms);
@@ -52,7 +52,7 @@ pub struct QuorumProgress {
     pub observers: BTreeMap<ReplicaKey, ReplicaProgress>,
 }
 
-/// A fetch without an answer yet: the leader has nothing new to send.
+/// A fetch whose response is delayed, because the leader has nothing new to send.
 #[derive(Debug, Clone)]
 pub(crate) struct DelayedFetch {
     pub(crate) token: RaftToken,
@@ -72,11 +72,12 @@ pub(crate) struct LeaderRole {
     contacted: BTreeSet<ReplicaKey>,
     pub(crate) check_quorum_due_ms: i64,
     pub(crate) begin_quorum_due_ms: i64,
-    /// A few fetches per replica at most. One more makes the leader answer the oldest at once.
+    /// The fetches that wait for new records. If a replica has too many of them, the leader answers its oldest one at once.
     pub(crate) delayed: BTreeMap<(ReplicaKey, RaftToken), DelayedFetch>,
     /// The request for the latest change of the voters, until that change is committed.
     pub(crate) changing: Option<RaftToken>,
-    /// Voters as they described themselves, while only the configuration names the voters.
+    /// The directory ids, endpoints and versions that the voters have reported with UpdateRaftVoter. They are kept here while only
+    /// the configuration names the voters (`kraft.version` 0).
     pub(crate) reported: BTreeMap<NodeId, Voter>,
 }
 
@@ -172,8 +173,8 @@ impl LeaderRole {
         QuorumProgress { voters, observers: self.observers.clone() }
     }
 
-    /// Whether an observer was caught up lately. Only such a one may become a voter, because it will not
-    /// delay commits.
+    /// Whether an observer was caught up recently. Only such an observer may become a voter, because a lagging voter would delay
+    /// commits.
     pub(crate) fn is_caught_up(&self, replica: &ReplicaKey, now_ms: i64) -> bool {
         let observer = self.observers.get(replica);
         let caught_up_ms = observer.and_then(|observer| observer.caught_up_ms);

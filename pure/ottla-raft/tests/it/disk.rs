@@ -7,7 +7,7 @@ use ottla_raft::{ElectionState, LogView, OffsetAndEpoch};
 
 /// A record value of `SETS + i` stands for the voter set with index `i` in the simulated world.
 pub(crate) const SETS: u64 = 1 << 62;
-/// Value of the other control records.
+/// The value of all control records that are not voter sets.
 pub(crate) const MARK: u64 = SETS - 1;
 
 /// A record with its leader epoch.

@@ -84,8 +84,8 @@ fn a_voter_without_its_disk_votes_again_after_catching_up() {
     assert!(world.leader().is_some(), "{lost} and {other} are a majority");
 }
 
-/// Goal: an operator can start a quorum without some voters: without a new one that is not there yet, and
-/// without those whose data is lost.
+/// Goal: an operator can start a quorum without some voters: without a new voter that does not run yet, and without voters whose
+/// data is lost.
 #[test]
 fn an_operator_may_give_voters_up() {
     let mut world = World::new(13, 3, 0, QUIET);

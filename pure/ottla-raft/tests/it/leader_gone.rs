@@ -5,7 +5,7 @@ use ottla_raft::{NodeId, RoleName};
 
 use crate::world::{QUIET, World};
 
-/// Far below the fetch timeout of 2 s.
+/// The time within which a dead leader must be replaced. It is far below the fetch timeout of 2 s.
 const REPLACED_MS: i64 = 200;
 
 /// Starts a quorum. Returns it with its leader, the leader's epoch and the other voters.

@@ -19,7 +19,8 @@ use stateright::{Checker, Model, Property};
 
 use crate::disk::{Disk, Entry};
 
-/// Longer than any timeout of a voter, shorter than check-quorum.
+/// The time that passes in one timeout step. It is longer than any timeout of a voter, and shorter than the leader's check-quorum
+/// timeout.
 const ELAPSE_MS: i64 = 2_100;
 
 /// Limits of events in one run.
@@ -70,7 +71,7 @@ struct World {
     broken: Option<String>,
 }
 
-/// A world with a hash of its description. The state machine itself cannot be hashed.
+/// A state of the model: the simulated quorum, and a hash of its debug output. The Raft state machine itself cannot be hashed.
 #[derive(Clone)]
 struct State {
     world: World,
@@ -126,7 +127,7 @@ impl fmt::Write for Fingerprint {
 impl State {
     fn new(world: World) -> Self {
         let mut fingerprint = Fingerprint(0xcbf2_9ce4_8422_2325);
-        // Token numbers do not matter.
+        // Leave the request tokens out of the hash, because states that differ only in them behave the same.
         let World { replicas, wire, budget, leaders, committed, broken, .. } = &world;
         fmt::write(
             &mut fingerprint,
@@ -373,7 +374,7 @@ impl World {
         }
     }
 
-    /// Committed records are on stable storage of a majority.
+    /// Checks that all committed records are on stable storage of a majority.
     fn check_survival(&mut self) {
         let committed = &self.committed;
         let has = |replica: &&Replica| {
@@ -397,7 +398,7 @@ fn read(disk: &Disk, reply: FetchReply) -> QuorumResponse {
     QuorumResponse::Fetch(FetchAnswer { answer, high_watermark, diverging, snapshot, batches })
 }
 
-/// Depth first, until all states or `states_max` are explored.
+/// Explores the states depth first, until all of them or `states_max` are visited.
 fn explore(budget: Budget, states_max: usize) {
     let checker = Quorum { voters: 3, budget }.checker().threads(2);
     let checker = checker.target_state_count(states_max).spawn_dfs().join();

@@ -60,8 +60,8 @@ impl Promises {
         }
     }
 
-    /// Leader completeness as far as the disks show it: committed records are on stable storage of a
-    /// majority of the voters, so that the loss of any minority loses none of them.
+    /// Checks leader completeness on the disks: committed records must be on stable storage of a majority of the voters, so that
+    /// they survive the loss of any minority.
     pub(crate) fn survives(&self, voters: &[&Disk]) {
         let has = |disk: &&&Disk| {
             let mut stable = disk.history();

@@ -78,7 +78,7 @@ impl Schedule {
         }
     }
 
-    /// Without faults there is a leader, and its records reach every replica.
+    /// Ends all faults, and checks that a leader is elected and that its records reach every replica.
     fn heal(&self, world: &mut World) {
         world.faults = QUIET;
         world.cut.clear();

@@ -309,8 +309,8 @@ fn heal(world: &mut World, seed: u64) {
     }
 }
 
-/// Goal: the first voter of a quorum does not elect itself after it has discarded its log. The first records name it as the only
-/// voter, and it may have fetched only these so far.
+/// Goal: the first voter of a quorum does not elect itself after it has discarded its log. While it fetches the log again, it may
+/// have only the earliest records, which name it as the only voter.
 #[test]
 fn a_founder_that_gave_up_its_log_does_not_elect_itself() {
     let election = ElectionState { votes_from: ElectionState::GIVEN_UP, ..Default::default() };

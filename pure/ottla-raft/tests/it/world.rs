@@ -220,7 +220,7 @@ impl World {
         self.ask_with(id, |token| RaftEvent::Request { token, request });
     }
 
-    /// The same for an event that is answered.
+    /// Like `ask`, for any event that the state machine replies to.
     pub(crate) fn ask_with(&mut self, id: NodeId, event: impl FnOnce(RaftToken) -> RaftEvent) {
         self.tokens += 1;
         let (token, nobody) = (RaftToken(self.tokens), NodeId(0));
@@ -244,7 +244,8 @@ impl World {
         node.disk.crash(survives);
     }
 
-    /// The node crashes and loses its disk. Only for `kraft.version` 0: with 1 it would be another replica.
+    /// Crashes the node and erases its disk. This is only for `kraft.version` 0: with version 1, a new disk makes the node another
+    /// replica.
     pub(crate) fn lose_disk(&mut self, id: NodeId) {
         self.crash(id);
         self.nodes.get_mut(&id).unwrap().disk = Disk::empty();
@@ -314,7 +315,7 @@ impl World {
         true
     }
 
-    /// The node finds that its leader's machine refuses connections. That may be wrong.
+    /// Tells the node that its leader's machine refuses connections, whether or not the leader is really down.
     pub(crate) fn miss_leader(&mut self, id: NodeId) {
         let Some(raft) = &self.nodes[&id].raft else { return };
         let (leader, epoch) = (raft.election().leader, raft.election().epoch);
@@ -555,8 +556,8 @@ impl World {
         values.filter_map(|value| self.set(value)).next_back().map(|set| (at.offset - 1, set))
     }
 
-    /// The machine may know the sender as a bootstrap server with a negative id, so the response also comes
-    /// from that id.
+    /// Passes a response to the node `to`. That node may know the sender only as a bootstrap server with a negative id, so the
+    /// response is passed under that id too.
     fn answer(&mut self, from: NodeId, to: NodeId, correlation: u64, response: QuorumResponse) {
         let others: Vec<NodeId> = self.voters.ids().into_iter().filter(|id| *id != to).collect();
         let alias = others.iter().position(|id| *id == from).map(|at| NodeId(-(at as i32) - 2));

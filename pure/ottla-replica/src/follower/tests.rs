@@ -112,7 +112,8 @@ fn only_the_end_of_a_cut_lets_the_follower_fetch_again() {
     }
 }
 
-/// (the leader's epoch and its end, our end of that epoch or of the one before, the expected action)
+/// Each case has the leader's epoch with its end offset, the follower's end offset of that epoch (or of the one before), and the
+/// expected action.
 const TRUNCATIONS: [(EpochEnd, EpochEnd, FollowerAction); 7] = [
     // The same epoch ends earlier at the leader.
     (end_of(4, 25), end_of(4, 30), truncate_to(25)),
@@ -146,7 +147,7 @@ fn a_diverging_log_is_truncated_where_the_epochs_differ() {
     }
 }
 
-/// (start and end of the leader's log, the expected action)
+/// Each case has the start and the end offset of the leader's log, and the expected action.
 const BOUNDS: [(i64, i64, Option<FollowerAction>); 5] = [
     (40, 50, Some(FollowerAction::Restart { at: 40 })),
     (0, 25, Some(FollowerAction::Truncate { to: 25, below_high_watermark: false })),

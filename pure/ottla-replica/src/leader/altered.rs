@@ -1,4 +1,4 @@
-//! The controller's response to a proposed ISR.
+//! Handles the controller's AlterPartition response to an ISR that the leader has proposed.
 
 use ottla_plant::{Plant, planted};
 
@@ -24,8 +24,8 @@ pub struct Altered<'a> {
 pub enum AlterOutcome<'a> {
     /// The controller stored this state.
     Stored { leader_epoch: i32, partition_epoch: i32, isr: &'a [i32] },
-    /// The proposal will not take effect: a replica may not be in sync (INELIGIBLE_REPLICA), or the controller did not
-    /// process the request. The leader drops the proposal.
+    /// The proposal will not take effect, because one of its replicas is not allowed in the ISR (INELIGIBLE_REPLICA), or because
+    /// the controller did not process the request. The leader drops the proposal.
     Refused,
     /// The controller has another state of the partition (a fenced leader, an invalid update version), or its decision
     /// is unknown. The proposal stays pending, because it may have taken effect already.

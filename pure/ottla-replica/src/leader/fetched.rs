@@ -1,4 +1,5 @@
-//! Fetches of followers. A follower has all records below its fetch offset on stable storage.
+//! Handles the fetches of followers on the leader. A fetch tells the leader that the follower has all records below the fetch
+//! offset on stable storage.
 
 use ottla_plant::{Plant, planted};
 
@@ -28,7 +29,7 @@ pub struct FollowerGaps {
     /// The offset below which the follower has really deleted records. A gap at the front of its log does not raise this offset,
     /// because the missing files may be restored.
     pub deleted_to: i64,
-    /// The offset after its last gap.
+    /// The first offset after the last gap in the follower's log.
     pub end: i64,
 }
 

@@ -7,6 +7,9 @@
 //! condition, writes that were only slow would fail. Without the second, two short stalls would leave a topic with
 //! `min.insync.replicas=1` with a single copy of its new records. Everything else follows Kafka's protocol: the high watermark
 //! passes a follower only after the controller has stored its removal.
+//!
+//! A *stall* is a period in which a replica lags and its log end offset does not advance. A follower is *late* once its stalls have
+//! delayed acknowledgements for too long.
 
 use smallvec::SmallVec;
 
@@ -20,15 +23,16 @@ use crate::slow_brokers::{BrokerSpeed, SlowBrokers};
 /// The input of one slow-replica check of a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SlowReplicaCheck<'a> {
-    /// The scheduled interval since the last check, not the measured one.
+    /// The time since the last check, as it was scheduled. The measured time is not used, because a pause of the leader's own
+    /// process would then count against the followers.
     pub pause_ms: i32,
     /// `ottla.replica.delay.max.ms`; 0 turns the check off.
     pub limit_ms: i32,
-    /// A producer or a coordinator waits for a commit.
+    /// Whether a producer or a coordinator is waiting for its records to be committed.
     pub is_awaited: bool,
     /// The brokers that have stored records of any partition since the last check.
     pub advancing: &'a [i32],
-    /// See [`SlowBrokers::speeds`].
+    /// The brokers that are known to be slow or have just stalled; see [`SlowBrokers::speeds`].
     pub speeds: &'a [(i32, BrokerSpeed)],
     /// The partition is being reassigned, or has a replication throttle. A follower outside the ISR may then lag on purpose, so
     /// it does not count as slow, and producers do not wait for it.
@@ -43,9 +47,9 @@ pub(super) struct LastCheck {
     followers_end: i64,
 }
 
-/// The stall limit is multiplied by this factor for a broker that advances in other partitions, because its fetches serve the
-/// partitions in turn. The same holds for a follower before its first fetch, because it learns of a new leader later than the
-/// leader does.
+/// `ottla.replica.delay.max.ms` is multiplied by this factor for a follower whose broker makes progress in other partitions,
+/// because its fetches serve the partitions in turn. The factor also applies before a follower's first fetch, because the follower
+/// learns of a new leader later than the leader does.
 const BUSY_FACTOR: i32 = 8;
 /// The leader transfers its leadership after this many consecutive slow writes. A single stall is not enough, because a transfer
 /// forces clients to retry.
@@ -67,7 +71,8 @@ impl Leader {
         brokers: &mut SlowBrokers,
     ) {
         for follower in &self.followers {
-            // A follower that copies a backlog makes large fetches. They take long, although its broker is not slow.
+            // Do not count the stalls of a follower that copies a backlog outside the ISR at full speed. Its fetches take long
+            // because they are large, not because its broker is slow.
             let is_loaded = follower.keeps_up || follower.commit_limit().is_some();
             let counts = follower.has_stalled_in_sync || is_loaded && !check.is_lag_expected;
             let stalls = &follower.stalls;
@@ -223,9 +228,9 @@ impl Leader {
 
 /// How the leader treats a follower, depending on whether its broker is known to be slow.
 struct StallPolicy {
-    /// The stall that removes the follower from the ISR. If set, it replaces `ottla.replica.delay.max.ms`.
+    /// If set, a stall of this length removes the follower from the ISR, in place of `ottla.replica.delay.max.ms`.
     stall_max_ms: Option<i32>,
-    /// The follower does not join the ISR.
+    /// Whether the follower is kept out of the ISR although it has caught up.
     stays_out: bool,
 }
 

@@ -125,8 +125,9 @@ fn nothing_is_committed_below_min_insync_replicas() {
     assert_eq!(moved, [LeaderAction::IsrChanged, LeaderAction::RaiseHighWatermark(30)]);
 }
 
-/// Goal: the leader commits nothing alone when the response to its proposal overtakes a raise of `min.insync.replicas`. The
-/// controller has applied the raise first, so node 2 is still an eligible leader replica and must have all committed records.
+/// Goal: the leader does not commit records on its own when the AlterPartition response arrives before the metadata that raises
+/// `min.insync.replicas`. The controller has applied the raise first, so node 2 is still an eligible leader replica and must have
+/// all committed records.
 #[test]
 fn an_answer_that_overtakes_a_raised_minimum_commits_nothing() {
     let (mut leader, _) = leader(&[1, 2], &[1, 2], 1);
@@ -138,8 +139,8 @@ fn an_answer_that_overtakes_a_raised_minimum_commits_nothing() {
     assert_eq!(moved, [LeaderAction::IsrChanged]);
 }
 
-/// Goal: the leader never combines a new, lower `min.insync.replicas` with the old ISR. A snapshot brings both changes at once, and
-/// the ISR was too small to commit at every moment between them.
+/// Goal: the leader never combines a new, lower `min.insync.replicas` with the old ISR. A metadata snapshot may deliver both
+/// changes at once, although the ISR was never large enough to commit records between them.
 #[test]
 fn a_lower_minimum_does_not_meet_the_former_isr() {
     let (mut leader, _) = leader(&[1, 2, 3], &[1, 2], 3);
@@ -205,7 +206,7 @@ fn a_follower_joins_once_it_has_all_committed_records() {
     assert_eq!(step(&mut leader, 1, LeaderEvent::Fetched(ineligible)), []);
     let asked = step(&mut leader, 1, fetch(3, 10, 10));
     assert_eq!(asked, [proposal(&[(1, 11), (2, -1), (3, 33)])]);
-    // There is only one proposal at a time. Its members already count.
+    // Only one proposal is pending at a time. The high watermark already waits for the proposed members.
     assert_eq!(step(&mut leader, 1, fetch(3, 10, 10)), []);
     step(&mut leader, 1, LeaderEvent::Durable { durable_end: 20, log_end: 20 });
     assert_eq!(step(&mut leader, 1, fetch(2, 20, 20)), [LeaderAction::RaiseHighWatermark(10)]);

@@ -28,7 +28,7 @@ pub(crate) struct Log {
     synced: Content,
     pub(crate) durable: usize,
     pub(crate) high_watermark: usize,
-    /// The high watermark after a crash.
+    /// The checkpointed high watermark, which the replica starts with after a crash.
     pub(crate) checkpointed: usize,
 }
 

@@ -19,7 +19,7 @@ use crate::node::{FetchRequest, FetchResponse, LAG_MS, Node, Role};
 /// Records in one response. With a limit of one, a follower can stop at any offset.
 const FETCHED_MAX: usize = 1;
 
-/// Number of events that may still happen in an exploration.
+/// The numbers of events of each kind that may still happen in one run.
 #[derive(Debug, Clone, Copy)]
 struct Budget {
     records: u8,

@@ -51,8 +51,8 @@ impl AlignedBuffer {
         AlignedBuffer { start, layout }
     }
 
-    /// Asks the system for huge pages. A direct write from them takes half the time, because the disk gets few pieces.
-    /// The first byte that is written to such a page takes 2 MiB of memory.
+    /// Asks the system to back the buffer with huge pages. A direct write from them takes half the time, because the disk gets
+    /// fewer, larger pieces. The cost is that writing one byte of such a page allocates 2 MiB of memory.
     pub fn prefer_huge_pages(&self) {
         #[cfg(target_os = "linux")]
         if self.layout.size() >= MAPPED_FROM {

@@ -25,7 +25,7 @@ pub const HOLE_BYTES: usize = 64;
 /// Value of `hole` while no hole is open.
 const NO_HOLE: usize = usize::MAX;
 
-/// [`HOLE_BYTES`] that the writer skipped and fills in once, later: for a header whose contents
+/// A range of [`HOLE_BYTES`] bytes that the writer has skipped and fills in later, exactly once. It is for a header whose contents
 /// depend on the data that follows it.
 #[derive(Debug)]
 pub struct Hole {
@@ -34,7 +34,7 @@ pub struct Hole {
 
 struct SharedMemory {
     memory: AlignedBuffer,
-    /// Stored by the writer after the bytes below it, with release ordering.
+    /// The number of bytes that readers may read. The writer stores it with release ordering, after it has written those bytes.
     published: AtomicUsize,
     /// Start of the open hole. Stored before `published` passes the hole, and again after its bytes
     /// are written, both with release ordering: a reader that sees the hole closed sees its bytes.
@@ -81,7 +81,7 @@ pub struct BufferWriter {
     inner: Arc<SharedMemory>,
 }
 
-/// Owner of a [`Bytes`] view: a published range that keeps the allocation alive.
+/// A published range of the buffer that backs a [`Bytes`] value, and keeps the allocation alive for it.
 struct BufferView {
     inner: Arc<SharedMemory>,
     range: Range<usize>,

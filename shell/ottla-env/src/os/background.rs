@@ -18,6 +18,6 @@ where
     F: FnOnce(OsEnv) -> Fut + Send + 'static,
     Fut: Future<Output = T>,
 {
-    // As much stack as a main thread has: the start of a node is a large future in a debug build.
+    // Give the thread as much stack as a main thread has, because the future that starts a node is large in a debug build.
     Builder::new().name("ottla".into()).stack_size(8 << 20).spawn(move || run(Some(workers), main))
 }

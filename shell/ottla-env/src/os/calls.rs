@@ -1,5 +1,5 @@
-//! Disk calls in progress and their start times, to detect a disk that hangs. Costs each call two
-//! reads of a coarse clock and no lock.
+//! Tracks the start times of the disk calls in progress, to detect a disk that hangs. The overhead for each call is two reads of a
+//! coarse clock, and no lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -19,7 +19,7 @@ const CHECK_INTERVAL_MAX_MS: u64 = 3_000;
 struct DiskCalls {
     /// One entry for each thread that has made a disk call.
     threads: Vec<Weak<ThreadCall>>,
-    /// Time of the last call of [`longest_disk_call`].
+    /// The time at which [`longest_disk_call`] last checked the disk calls.
     last_check_ms: u64,
 }
 

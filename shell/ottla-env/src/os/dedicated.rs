@@ -16,7 +16,7 @@ use super::limits::collect_before_sleep;
 thread_local! {
     /// This thread runs the future of a dedicated task.
     static IS_DEDICATED: Cell<bool> = const { Cell::new(false) };
-    /// The end of the earliest [`nap`] in the last poll.
+    /// The time at which the earliest [`nap`] (a sleep of less than a millisecond) of the last poll ends.
     static NAP_END: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 

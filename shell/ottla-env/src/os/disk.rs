@@ -20,7 +20,8 @@ use crate::disk::{Disk, Entry, File as _, FileKind, LockError, Metadata, OpenOpt
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OsDisk;
 
-/// A lock of flock(2), and one of fcntl(2) for Apache Kafka. The kernel releases them when the process ends.
+/// An exclusive file lock. It is taken with flock(2), and also with fcntl(2), which Apache Kafka uses. The kernel releases both
+/// when the process ends.
 #[derive(Debug)]
 pub struct OsLock(#[allow(dead_code)] fs::File);
 
@@ -69,7 +70,7 @@ impl Disk for OsDisk {
         if len > limit {
             return Err(input::too_long(path, limit));
         }
-        // Some file systems make their files as they are read, and report no length.
+        // Some file systems, such as /proc, generate a file's content when it is read, and report a length of 0.
         if len == 0 {
             return watched(|| input::read_input(path, limit));
         }
@@ -131,8 +132,8 @@ impl Disk for OsDisk {
             .truncate(false)
             .open(path)
             .map_err(LockError::Io)?;
-        // Java locks with fcntl(2). On most file systems the two kinds of lock do not see each other. On NFS they
-        // do, even in one process: there the last call fails, and the lock of flock(2) keeps Java out.
+        // Also lock with fcntl(2), which Java uses. On most file systems the two kinds of lock are independent. On NFS they
+        // conflict even within one process, so this second lock fails there, but the flock(2) lock alone then keeps Java out.
         let exclusive = FlockOperation::NonBlockingLockExclusive;
         if matches!(fcntl_lock(&file, exclusive), Err(Errno::AGAIN | Errno::ACCESS)) {
             return Err(LockError::Held);

@@ -20,11 +20,11 @@ use super::{linux_file, stable};
 use crate::buffer::{ALIGNMENT, AlignedBuffer};
 use crate::disk::{Advice, File, OtherUsers};
 
-/// Most slices that pwritev(2) accepts in one call.
+/// The maximum number of slices that pwritev(2) accepts in one call.
 const SLICES_MAX: usize = 1024;
-/// Bytes written at once when a file is filled with zeroes. The page cache keeps each write as one
-/// piece, and ext4 visits all blocks of a piece on every later write into it: a write of 512 bytes
-/// takes 2 us in pieces of 1 MiB, but 0.5 us in pieces of this size.
+/// The size of each write when a file is filled with zeroes. The page cache keeps each write as one unit (a folio), and ext4 visits
+/// all blocks of that unit on every later write into it. A later write of 512 bytes takes 2 us with units of 1 MiB, but only 0.5 us
+/// with this size.
 const ZEROES_LEN: usize = 64 << 10;
 /// Like `ZEROES_LEN`, for direct I/O, where each write waits for the disk.
 const DIRECT_ZEROES_LEN: usize = 1 << 20;
@@ -47,7 +47,8 @@ pub struct OsFile {
     direct: AtomicBool,
     /// Set if O_DSYNC does not reach the disk, so that each write must be followed by a sync.
     syncs_after: bool,
-    /// See [`linux_file::hides_its_pages`]. Asked only when the usual calls find no pages.
+    /// Whether only a memory mapping shows which pages of this file are cached; see [`linux_file::hides_its_pages`]. It is
+    /// determined only when the usual calls find no cached pages.
     #[cfg(target_os = "linux")]
     hides_its_pages: std::sync::OnceLock<bool>,
     /// True until the kernel has refused RWF_DONTCACHE for this file.
@@ -80,8 +81,9 @@ impl OsFile {
         if self.syncs_after { self.sync_data() } else { Ok(()) }
     }
 
-    /// Writes with direct I/O as long as the disk accepts it. The rest goes through the page cache and is just as durable. A disk
-    /// may have larger sectors than it reports, and may stop before a page boundary.
+    /// Writes with direct I/O as long as the disk accepts it, and the rest through the page cache with the same durability. The
+    /// fallback is needed because a disk may have larger sectors than it reports, and a direct write may stop in the middle of a
+    /// page.
     fn write_direct(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let mut done = 0;
         while done < bytes.len() {
@@ -313,7 +315,8 @@ impl File for OsFile {
     }
 }
 
-/// A range of the bytes of `slices`. No part is empty: an empty write would return 0, which counts as an error.
+/// The parts of `slices` that lie within the byte range `range`. Empty parts are left out, because an empty write would return 0,
+/// which counts as an error.
 fn within<'a>(slices: &[&'a [u8]], range: Range<usize>) -> Vec<IoSlice<'a>> {
     let mut parts = Vec::with_capacity(slices.len());
     let mut start = 0;
@@ -373,7 +376,8 @@ mod tests {
         }
     }
 
-    /// Goal: the bytes arrive whole, wherever a write meets the end of a page, also on a tmpfs, which refuses the flag.
+    /// Goal: uncached writes store the right bytes at any position relative to page boundaries. That also holds on a tmpfs, which
+    /// rejects RWF_DONTCACHE.
     #[test]
     fn uncached_writes_leave_the_same_bytes() {
         let mut folders = vec![std::env::temp_dir()];
@@ -417,7 +421,7 @@ mod tests {
     #[test]
     fn written_bytes_are_found_in_memory_and_others_are_not() {
         let mut folders = vec![std::env::temp_dir()];
-        // A tmpfs, which hides its pages as overlayfs does.
+        // Also test a tmpfs, where, as on overlayfs, only a memory mapping shows which pages are cached.
         folders.extend(cfg!(target_os = "linux").then(|| "/dev/shm".into()));
         for folder in folders {
             let file = unnamed(&folder, "cached", &OpenOptions::read_write_create());

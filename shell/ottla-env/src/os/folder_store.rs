@@ -199,7 +199,7 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// `folder` ends with a slash.
+/// Lists the objects below `folder`, which must end with a slash.
 fn walk(
     root: &Path,
     folder: &str,
@@ -229,7 +229,7 @@ fn walk(
     Ok(())
 }
 
-/// Removes the files of writers that were killed.
+/// Removes the temporary files that killed writers have left behind.
 fn remove_leftovers(unfinished: &Path, now_ms: i64) -> io::Result<()> {
     for entry in fs::read_dir(unfinished)? {
         let entry = entry?;

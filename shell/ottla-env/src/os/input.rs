@@ -54,8 +54,8 @@ pub fn is_pipe(path: &Path) -> io::Result<bool> {
     Ok(!found.is_file() && !found.is_dir())
 }
 
-/// Reads a pipe the first time, and returns the same result ever after. Settings, keystores and truststores are read again while a
-/// process runs, and an empty second result would turn their protection off.
+/// Reads a pipe on the first call, and returns the same bytes on all later calls. Settings, keystores and truststores are reloaded
+/// while a process runs. A second read of the pipe would return nothing, which would turn off the security that they configure.
 pub(super) fn read_once(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     type Outcome = Result<Vec<u8>, (io::ErrorKind, String)>;
     static READ: Mutex<BTreeMap<PathBuf, Outcome>> = Mutex::new(BTreeMap::new());
@@ -77,7 +77,7 @@ pub(super) fn read_once(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Most pipes whose bytes a process keeps.
+/// The maximum number of pipes whose content a process keeps in memory.
 const PIPES_MAX: usize = 64;
 
 fn open(path: &Path) -> io::Result<File> {

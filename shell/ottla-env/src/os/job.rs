@@ -151,7 +151,8 @@ impl RunningJob<'_> {
 
 impl Drop for RunningJob<'_> {
     fn drop(&mut self) {
-        // Only a child that was not waited for still owns its id.
+        // Kill the process group only if the child has not been reaped yet. Otherwise its process id may already belong to another
+        // process.
         if matches!(self.child.try_wait(), Ok(None)) {
             let _gone = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
             let _gone = self.child.kill();
@@ -174,8 +175,8 @@ fn end_with_this_process(command: &mut Command) {
 #[cfg(not(target_os = "linux"))]
 fn end_with_this_process(_command: &mut Command) {}
 
-/// A file without a name that has all of `input`. A pipe would end early if this process died, and the command could
-/// not tell that from the end of the record.
+/// Writes `input` to an unnamed temporary file, for use as the command's standard input. With a pipe, the input would end early if
+/// this process died, and the command would take the truncated record for a whole one.
 fn stored(input: &[u8]) -> io::Result<File> {
     let mut file = nameless_file()?;
     file.write_all(input)?;

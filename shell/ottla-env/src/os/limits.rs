@@ -8,11 +8,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::clock::coarse_now;
 
-/// Shortest time between two collections of a worker's heap, in nanoseconds.
+/// The minimum time between two calls of `collect_before_sleep` that do any work on one thread, in nanoseconds.
 const COLLECT_EVERY: i64 = 20_000_000;
 
 thread_local! {
-    /// Time of this thread's last collection.
+    /// The time at which this thread last collected the freed memory of its heap.
     static COLLECTED: Cell<i64> = const { Cell::new(0) };
 }
 
@@ -68,9 +68,8 @@ pub(super) fn collect_before_sleep() {
     });
 }
 
-/// Returns memory to the system that was freed some time ago and not used again. The allocator
-/// itself does so only while it is asked for more. Does nothing in a program with another
-/// allocator.
+/// Returns memory to the system that was freed some time ago and not used again. The allocator (mimalloc) does that by itself only
+/// during allocations, so an idle process would keep the memory. Does nothing in a program with another allocator.
 pub fn give_back_memory() {
     // SAFETY: any thread may call it at any time; it touches only the allocator's own lists.
     unsafe { libmimalloc_sys::mi_collect(false) }

@@ -17,7 +17,8 @@ use crate::disk::{Advice, OtherUsers};
 
 pub(super) use writeback::start as start_writeback;
 
-/// Distance of two probes in bytes: the page cache reads ahead in steps of about this size.
+/// The distance between two bytes that are read to test whether a range is cached. The page cache reads ahead in steps of about
+/// this size.
 const PROBE_STEP: u64 = 64 << 10;
 /// Type of overlayfs, the root file system of a container. Its files have no cached pages of their own; the file system below it
 /// has them.
@@ -75,8 +76,8 @@ pub(super) fn is_cached(file: &File, position: u64, len: u64) -> bool {
     }
 }
 
-/// Whether only a mapping shows which pages are in memory. Network file systems do not count: a read of a cached page
-/// may still wait for their server.
+/// Whether the file is on a file system, such as overlayfs, where only a memory mapping shows which of its pages are cached.
+/// Network file systems do not count, because a read of a cached page may still wait for their server.
 pub(super) fn hides_its_pages(file: &File) -> bool {
     fstatfs(file).is_ok_and(|found| matches!(found.f_type, OVERLAY | TMPFS))
 }
@@ -86,11 +87,12 @@ pub(super) fn advise(file: &File, position: u64, len: u64, advice: Advice) {
         Advice::WillNeed => rustix::fs::Advice::WillNeed,
         Advice::DontNeed => rustix::fs::Advice::DontNeed,
     };
-    // A length of zero means "to the end of the file" for both.
+    // A length of zero means "to the end of the file", both for our callers and for posix_fadvise(2).
     let _ = fadvise(file, position, NonZeroU64::new(len), advice);
 }
 
-/// The kernel grants a lease for writing only to the single handle of a file.
+/// Finds out whether a deleted file is still open elsewhere, by trying to take a write lease on it. The kernel grants that only if
+/// no other handle is open.
 pub(super) fn other_users(file: &File) -> OtherUsers {
     if !watched(|| file.metadata()).is_ok_and(|found| found.nlink() == 0) {
         return OtherUsers::Possible;
@@ -156,7 +158,7 @@ mod lease {
     use std::io;
     use std::os::fd::AsRawFd;
 
-    /// The same number on every architecture that Rust has for Linux.
+    /// The fcntl(2) command that chooses the signal for a broken lease. It has this number on all of Rust's Linux architectures.
     const F_SETSIG: c_int = 10;
 
     pub(super) fn take_and_return(file: &File) -> io::Result<()> {

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
-/// Longest wait for a slow reader. It is waited for once; then lines are dropped until the reader
+/// The maximum wait for a slow reader of the output. After one such wait, lines are dropped without waiting until the reader
 /// continues.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 /// Bytes that a writable pipe accepts at once.

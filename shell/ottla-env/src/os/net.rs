@@ -67,8 +67,8 @@ fn absent(error: io::Error) -> io::Error {
 /// A TCP listener.
 pub struct OsListener {
     socket: TcpListener,
-    /// A spare file descriptor. When the process has no descriptor left, it is closed to accept and
-    /// close the waiting connection: otherwise that peer would wait without an answer.
+    /// A spare file descriptor. When the process has run out of descriptors, this one is closed so that a waiting connection can be
+    /// accepted and closed at once. Otherwise that peer would wait without any response.
     spare: Mutex<Option<fs::File>>,
 }
 
@@ -204,7 +204,7 @@ impl Stream for OsStream {
     fn set_receive_low_watermark(&self, bytes: usize) -> io::Result<()> {
         low_watermark::set(&self.socket, bytes).or_else(|error| {
             match Errno::from_io_error(&error) {
-                // A system without this option keeps the watermark at one byte, which only costs more wakes.
+                // A system without SO_RCVLOWAT keeps the watermark at one byte, which only causes more wake-ups.
                 Some(Errno::NOPROTOOPT | Errno::OPNOTSUPP) => Ok(()),
                 _ => Err(error),
             }

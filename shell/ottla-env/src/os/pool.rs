@@ -16,7 +16,8 @@ use crate::task::Stopped;
 
 type PoolJob = Box<dyn FnOnce() + Send>;
 
-/// The queue needs no limit of its own: each job is awaited by a request, and those are limited.
+/// The jobs that wait for a thread. The queue needs no size limit, because each job belongs to a request, and the number of
+/// requests is limited.
 struct JobQueue {
     jobs: VecDeque<PoolJob>,
     closed: bool,

@@ -14,7 +14,8 @@ use rustix::param::page_size;
 
 use super::file::uninterrupted;
 
-/// Most bytes that one call copies from a file to a socket. The bytes that the socket refuses are read again.
+/// The maximum number of bytes that one call copies from a file to a socket. Bytes that the socket does not accept are read again
+/// by the next call.
 const COPY_BYTES: usize = 64 << 10;
 
 /// Whether this process uses the portable mode.

@@ -38,8 +38,8 @@ fn change(file: &File, how: impl Fn(OFlags, OFlags) -> OFlags) -> bool {
     fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, how(flags, OFlags::DIRECT))).is_ok()
 }
 
-/// `alignment` is the required alignment of the file position: 0 if direct writes are not
-/// supported, `None` if unknown.
+/// Whether the disk accepts direct writes at page boundaries. `alignment` is the required alignment of the file position: 0 if
+/// direct writes are not supported, `None` if unknown.
 fn takes_pages(alignment: Option<u32>) -> bool {
     alignment.is_none_or(|alignment| alignment > 0 && PAGE.is_multiple_of(alignment))
 }

@@ -1,4 +1,4 @@
-//! Reads what Linux says about the surroundings of this process: mounts, gateways and other processes.
+//! Reads information about this machine from Linux's /proc: mount points, default gateways and other processes of this program.
 
 use std::ffi::OsStr;
 use std::fs;

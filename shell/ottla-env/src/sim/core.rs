@@ -46,13 +46,13 @@ pub fn here() -> (Option<u8>, MonoTime) {
 pub(super) type TaskId = u64;
 type BoxedFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// The tasks that can run, sorted. The order of wake-ups does not depend on the seed alone: tokio's
-/// watch channel wakes its waiters in an order from its own random generator.
+/// The tasks that can run, sorted by id. Sorting keeps runs reproducible, because tokio's watch channel wakes its waiters in an
+/// order that comes from its own random generator and not from the seed.
 #[derive(Default)]
 struct ReadyTasks(Mutex<Vec<TaskId>>);
 
 impl ReadyTasks {
-    /// Keeps the list sorted by number. It is short.
+    /// Adds a task, and keeps the list sorted by id. The list is short, so inserting into it is cheap.
     fn add(&self, id: TaskId) {
         let mut ready = self.0.lock();
         if let Err(at) = ready.binary_search(&id) {
@@ -189,7 +189,8 @@ impl SimWorld {
         self.tasks.iter_mut().flatten().for_each(|slot| slot.recent = RecentSteps::default());
     }
 
-    /// Counts the next step of a task and limits its calls, if there are limits.
+    /// Counts the next step (one poll) of a task, and limits the calls to the environment that it may make in this step. Does
+    /// nothing unless limits for busy loops are set.
     ///
     /// # Panics
     /// If the task has taken too many steps.
@@ -249,7 +250,7 @@ impl SimCore {
         self.tripped.load(Ordering::Relaxed) && self.tripped.swap(false, Ordering::Relaxed)
     }
 
-    /// Registers a task that the caller polls itself. It is ready immediately.
+    /// Registers a task that the caller polls itself, such as the script of a test. It is ready immediately.
     pub(super) fn foreign_task(&self) -> (TaskId, Waker, Arc<Wakeup>) {
         let mut world = self.world.lock();
         let id = world.tasks.len() as TaskId;

@@ -22,7 +22,7 @@ use crate::failure::NodeFailure;
 use crate::task::{BoxedTask, Stopped, Task};
 use crate::time::MonoTime;
 
-/// Number of attempts to connect to a machine that does not answer, as Linux does.
+/// The number of attempts to connect to a machine that does not respond. At one per second, this matches Linux's timeout of 127 s.
 const CONNECT_TRIES: u32 = 127;
 /// Time between two attempts.
 const CONNECT_RETRY: Duration = Duration::from_secs(1);

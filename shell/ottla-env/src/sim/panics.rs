@@ -1,4 +1,6 @@
 //! Injected panics in simulated tasks. The chosen task unwinds as if its own code had panicked, but nothing is printed.
+//!
+//! A *panic point* is a place where such a panic can happen, for example before and after each call to the environment.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -30,7 +32,7 @@ struct PlannedPanic {
     left: u64,
 }
 
-/// A poll in a process that has panicked or may panic.
+/// The state of one poll of a task, in a process that has already panicked or has a panic planned.
 pub(super) struct Watched {
     left: Option<u64>,
     has_panicked: bool,
@@ -52,7 +54,7 @@ impl Panics {
         (watched.left.is_some() || watched.has_panicked).then_some(watched)
     }
 
-    /// Records the result of that poll.
+    /// Records whether the task panicked in a watched poll, and how many panic points are left before the planned panic.
     pub(super) fn note(&mut self, after: &Watched) {
         self.has_panicked |= after.has_panicked;
         match (&mut self.next, after.left) {

@@ -338,7 +338,7 @@ impl Sim {
         }
     }
 
-    /// Limits this run to one day, even if its own limit is later. Returns its own limit.
+    /// Lowers the world's time limit to at most one day from now. Returns the previous limit, so that the caller can restore it.
     fn limit_day(&self) -> u64 {
         let mut world = self.core.lock();
         let day = (MonoTime(world.now) + TIME_LIMIT).0;

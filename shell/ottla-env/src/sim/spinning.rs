@@ -8,16 +8,16 @@ const REPORT: &str = "spinning";
 const SECOND_NANOS: u64 = 1_000_000_000;
 
 thread_local! {
-    /// Number of panic points that the running step may still pass, and the name of its task.
+    /// The number of calls to the environment that the running task may still make in this poll, and the task's name.
     static LEFT: Cell<Option<(u64, &'static str)>> = const { Cell::new(None) };
 }
 
 /// Limits for each task. A task that exceeds one counts as spinning.
 #[derive(Debug, Clone, Copy)]
 pub struct SpinLimits {
-    /// Most steps in one second of virtual time.
+    /// The maximum number of polls of a task in one second of virtual time.
     pub steps_per_second: u64,
-    /// Most calls to the environment in one step. A call to the disk counts twice.
+    /// The maximum number of calls to the environment in one poll. A call to the disk counts twice.
     pub calls_per_step: u64,
 }
 

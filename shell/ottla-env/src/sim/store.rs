@@ -29,7 +29,7 @@ pub struct StoreTrouble {
     pub fails: u64,
     /// The call has no effect, and never answers.
     pub hangs: u64,
-    /// The call fails, and has its effect.
+    /// The call takes effect, but returns an error, as if its response was lost.
     pub loses_answer: u64,
 }
 
@@ -192,7 +192,7 @@ mod tests {
     use crate::sim::Sim;
     use crate::store::list_page;
 
-    /// A gateway that drops the parameter for the start of a listing.
+    /// A store that ignores the name after which a listing should start, as some gateways do.
     struct IgnoresStart(SimStore);
 
     impl Store for IgnoresStart {

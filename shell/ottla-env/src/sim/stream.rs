@@ -16,7 +16,7 @@ use super::network::{Arrival, MachineId, PipeId, Readiness};
 use crate::disk::File;
 use crate::net::{Disconnector, Listener, Stream};
 
-/// Most bytes of a file that are sent in one call.
+/// The maximum number of bytes of a file that are sent in one call.
 const FILE_STEP: usize = 64 << 10;
 
 /// The half that reads.

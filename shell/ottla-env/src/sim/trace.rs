@@ -11,7 +11,8 @@ impl Trace {
         self.0 = mix(self.0.rotate_left(5) ^ value);
     }
 
-    /// Uses four lanes in parallel, because every byte on the network is hashed.
+    /// Adds bytes to the hash. It hashes four words in parallel for speed, because every byte on the simulated network passes
+    /// through here.
     pub(super) fn add_bytes(&mut self, bytes: &[u8]) {
         self.add(bytes.len() as u64);
         let (mut lanes, (blocks, rest)) = ([1_u64, 2, 3, 4], bytes.as_chunks::<32>());

@@ -91,7 +91,7 @@ impl<E: Env> RaftDriver<E> {
         }
     }
 
-    /// Appends a batch if offset `at` is still free.
+    /// Reserves offsets for the batch and queues its append, if the log still ends at `at`.
     fn propose(&self, epoch: i32, at: i64, count: i64, batch: Bytes) -> Result<i64, Unplaced> {
         let mut core = self.core.lock();
         if core.is_over {
@@ -134,8 +134,8 @@ pub(super) async fn committed<E: Env>(
                 return Ok(());
             }
         }
-        // In a quorum of one, the disk alone decides what is committed. The waiting task then takes the step itself,
-        // and saves a switch to the loop.
+        // In a quorum of one, a record is committed as soon as it is durable. So the waiting task tells the state machine itself,
+        // which saves a task switch to the driver's loop.
         let lsn = driver.lsn_of(offset);
         tokio::select! {
             biased;

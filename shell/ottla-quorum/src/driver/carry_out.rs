@@ -108,7 +108,7 @@ impl<E: Env> RaftDriver<E> {
             RaftWork::Act(
                 action @ (RaftAction::WriteSnapshot { .. } | RaftAction::RestartAt(_)),
             ) => self.carry_out_snapshot(action).await,
-            // An append for which the log has no room.
+            // This is an append that must wait until the log has room.
             work => {
                 retry::wait_for_space(&self.env, &self.data_dir).await;
                 self.core.lock().queue.push_front(work);
@@ -300,7 +300,7 @@ impl<E: Env> RaftDriver<E> {
     }
 }
 
-/// From `kraft.version` 1 on, the log has the set of voters.
+/// The control record that sets `kraft.version` to 1, from which on the log holds the voter set.
 fn version_record() -> ControlRecord {
     let k_raft_version = 1;
     ControlRecord::KRaftVersion(KRaftVersionRecord {

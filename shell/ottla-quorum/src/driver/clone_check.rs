@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::RaftDriver;
 use super::outgoing::NO_EXTRA_TIME;
 
-/// Time limit for the answer. A node may be unable to reach its own address.
+/// The time limit for the response. It is short, because a node may be unable to reach its own address.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 /// The state of the check for a cloned voter.

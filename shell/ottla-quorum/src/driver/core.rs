@@ -11,31 +11,32 @@ use tokio::sync::oneshot;
 
 use super::RaftDriver;
 
-/// Actions that may wait for a slow or full disk. While more wait, peers get BROKER_NOT_AVAILABLE.
+/// The maximum number of actions that may wait for a slow or full disk. While more are queued, peers get BROKER_NOT_AVAILABLE.
 const WAITING_MAX: usize = 10_000;
 
-/// The machine and its pending actions.
+/// The Raft state machine and its pending actions.
 pub(super) struct RaftCore {
     pub(super) raft: Raft,
     /// Pending work, carried out in this order.
     pub(super) queue: VecDeque<RaftWork>,
     /// The loop is carrying out work that it took from the queue. New work must wait for it.
     pub(super) is_busy: bool,
-    /// Positions in the write-ahead log, each with the end of the metadata log that becomes durable there; ascending.
+    /// The appends that are not durable yet, oldest first. Each has its position in the write-ahead log, and the end of the
+    /// metadata log once that position is durable.
     pub(super) undurable: VecDeque<(u64, OffsetAndEpoch)>,
-    /// Requests that the machine has not answered yet.
+    /// Requests that the state machine has not answered yet.
     pub(super) reply_senders: BTreeMap<RaftToken, oneshot::Sender<RaftReply>>,
     pub(super) last_token: u64,
-    /// When the loop will next run the machine's timers.
+    /// When the loop will next run the state machine's timers.
     pub(super) alarm_ms: i64,
-    /// The disk failed or this node stops: the machine gets no more events.
+    /// The disk failed or this node stops: the state machine gets no more events.
     pub(super) is_over: bool,
 }
 
-/// Work for [`RaftDriver::do_now`].
+/// An entry of the driver's queue: an action of the state machine, or a batch to append. See [`RaftDriver::do_now`].
 pub(super) enum RaftWork {
     Act(RaftAction),
-    /// A batch of the active controller. The machine has reserved its offsets from `base_offset` on.
+    /// A batch of the active controller. The state machine has reserved its offsets from `base_offset` on.
     Append {
         base_offset: i64,
         epoch: i32,
@@ -43,7 +44,7 @@ pub(super) enum RaftWork {
     },
 }
 
-/// The machine's reply to a request.
+/// The state machine's reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RaftReply {
     Vote(VoteAnswer),
@@ -72,7 +73,7 @@ impl RaftCore {
 }
 
 impl<E: Env> RaftDriver<E> {
-    /// Gives the machine one event, and carries out its actions.
+    /// Gives the state machine one event, and carries out its actions.
     pub(super) fn step(&self, event: RaftEvent) {
         let mut core = self.core.lock();
         if core.is_over {
@@ -83,13 +84,12 @@ impl<E: Env> RaftDriver<E> {
         self.take(&mut core, actions);
     }
 
-    /// Gives the machine a peer's request and waits for the reply. `None` if this node stops or has too much work
-    /// queued.
+    /// Gives the state machine a peer's request and waits for the reply. `None` if this node stops or has too much work queued.
     pub(super) async fn ask(&self, request: QuorumRequest) -> Option<RaftReply> {
         self.ask_with(|token| RaftEvent::Request { token, request }).await
     }
 
-    /// The same for any event that the machine replies to.
+    /// Like `ask`, for any event that the state machine replies to.
     pub(super) async fn ask_with(
         &self,
         event: impl FnOnce(RaftToken) -> RaftEvent,
@@ -182,7 +182,8 @@ impl<E: Env> RaftDriver<E> {
         );
     }
 
-    /// Ends the driver and fails the node. Without the quorum it would get no metadata. The next start recovers.
+    /// Ends the driver and marks the node as failed, because without the quorum it would get no more metadata. The next startup
+    /// recovers from the files on the disk.
     pub(super) fn end_for(&self, core: &mut RaftCore, why: &str) {
         self.end(core);
         self.env.fail_node(why);

@@ -1,4 +1,4 @@
-//! Reads the quorum's files at startup, and recovers from a damaged one where the others have its content.
+//! Reads the quorum's files at startup, and recovers from a damaged file if the other files have the same content.
 //!
 //! The log and the snapshots overlap, because the log is kept from the second-latest snapshot on. So the log can replace a damaged
 //! snapshot, and the latest snapshot can replace damaged records below its end. Other damage is an error, after which the node may

@@ -30,7 +30,7 @@ impl<E: Env> RaftDriver<E> {
             let why = logs.map(|logs| Str::from(QuorumAdvice(&logs).to_string()));
             return refusal(ErrorCode::NotLeaderOrFollower, why);
         };
-        // The machine's times count from the start of this process, the response's from 1970.
+        // The state machine's times count from the start of this process, but the response needs milliseconds since 1970.
         let wall_ms = self.env.wall_ms() - now_ms;
         let state =
             |(key, progress): (&ReplicaKey, &ReplicaProgress)| state(key, progress, wall_ms);

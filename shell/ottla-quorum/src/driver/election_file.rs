@@ -7,8 +7,8 @@ use super::RaftDriver;
 use super::core::{RaftCore, RaftWork};
 
 impl<E: Env> RaftDriver<E> {
-    /// Writes the election state in `work`. If the queue has newer states that nothing else depends on, it writes the
-    /// newest of them instead.
+    /// Writes the election state in `work` to `quorum-state`. If newer states follow in the queue, with no action in between that
+    /// depends on the older ones, only the newest is written.
     pub(super) async fn persist(&self, work: RaftWork) -> Result<(), String> {
         let RaftWork::Act(RaftAction::Persist(first)) = work else { return Ok(()) };
         let (state, voters) = {
@@ -22,13 +22,13 @@ impl<E: Env> RaftDriver<E> {
         self.retry("write", &path, move |disk, path| disk.replace_file(path, text.as_bytes())).await
     }
 
-    /// Version 0 of the file lists the voters. In version 1 the log has them.
+    /// The voters to list in `quorum-state`. `None` from `kraft.version` 1 on, where the log holds them.
     fn voters_for_file(&self, core: &RaftCore) -> Option<Vec<NodeId>> {
         (core.raft.kraft_version() == 0).then(|| core.raft.voters().ids().into_iter().collect())
     }
 }
 
-/// Removes later states from the front of the queue, and returns the last of them.
+/// Removes the election states at the front of the queue and returns the newest of them, or `first` if there is none.
 fn newest(core: &mut RaftCore, first: ElectionState) -> ElectionState {
     let mut newest = first;
     let mut at = 0;

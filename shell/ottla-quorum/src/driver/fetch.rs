@@ -63,12 +63,13 @@ impl<E: Env> RaftDriver<E> {
         response
     }
 
-    /// Reads the records that the machine's reply asks for. After a read error the response has Kafka's error code.
+    /// Reads the records that the state machine's reply asks for. After a read error the response has Kafka's error code.
     async fn with_records(&self, reply: FetchReply) -> (FetchReply, Option<Bytes>) {
         let Some(ReadFrom::Log { offset, max_bytes }) = reply.read else { return (reply, None) };
         let max_bytes = usize::try_from(max_bytes).unwrap_or(0);
         match self.log.read(&self.env, offset, max_bytes, i64::MAX).await {
-            // A later leader may have replaced records since the reply, and these would not continue the follower's log.
+            // Send no records if the epoch has changed during the read. A later leader may have replaced them, so they might not
+            // continue the follower's log.
             Ok(_) if self.core.lock().raft.election().epoch != reply.answer.epoch => (reply, None),
             Ok(records) => (reply, Some(records)),
             Err(error) => {

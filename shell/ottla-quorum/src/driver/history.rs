@@ -11,7 +11,7 @@ use ottla_raft::history::{self, HistoryOffer, HistoryVerdict, OtherHistory};
 
 use super::RaftDriver;
 
-/// The disk has failed a read. This proves nothing, so the step that needs the comparison is repeated.
+/// The comparison could not be made, because a disk read failed. The step that needs the comparison is retried.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct UnreadHistory;
 

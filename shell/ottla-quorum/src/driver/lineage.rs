@@ -11,7 +11,7 @@ use ottla_raft::lineage::{self, Lineage};
 use super::RaftDriver;
 use super::history::UnreadHistory;
 
-/// Bytes to read to get a snapshot's first batch, which has only the header and the voters.
+/// The number of bytes to read from a snapshot to get its first batch, which has only the header and the voters.
 const HEAD_BYTES: i32 = 256 << 10;
 
 impl<E: Env> RaftDriver<E> {

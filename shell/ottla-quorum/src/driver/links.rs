@@ -28,7 +28,7 @@ pub(super) struct Links<E: Env> {
 }
 
 impl<E: Env> Links<E> {
-    /// `limit` applies to each connection attempt and to each request.
+    /// Creates an empty connection pool. `limit` is the time limit for each connection attempt and each request.
     pub(super) fn new(node_id: i32, limit: Duration, host: Arc<dyn QuorumHost<E>>) -> Self {
         let options = ClientOptions {
             client_id: format!("raft-client-{node_id}"),
@@ -69,7 +69,7 @@ impl<E: Env> Links<E> {
 }
 
 impl<E: Env> RaftDriver<E> {
-    /// Sends a request in a task of its own. The response becomes an event of the machine.
+    /// Sends a request in a task of its own, and passes the response to the Raft state machine as an event.
     pub(super) fn send(
         &self,
         to: NodeId,
@@ -101,8 +101,8 @@ impl<E: Env> RaftDriver<E> {
         drop(self.env.spawn("raft-send", exchange));
     }
 
-    /// Called after the connection to `peer` failed. If `peer` leads the quorum and its process is gone, the machine
-    /// need not wait for the fetch timeout.
+    /// Called after the connection to `peer` failed. If `peer` leads the quorum and its process is gone, the state machine need not
+    /// wait for the fetch timeout.
     async fn check_leader(&self, peer: NodeId, endpoint: &Endpoint) {
         let epoch = {
             let core = self.core.lock();

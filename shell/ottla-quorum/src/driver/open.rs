@@ -144,7 +144,7 @@ fn check_peers<E: Env>(
     Ok(())
 }
 
-/// Creates the machine and its driver, and carries out the machine's first actions.
+/// Creates the state machine and its driver, and carries out the state machine's first actions.
 fn driver<E: Env>(
     env: E,
     data_dir: DataDir<E>,

@@ -27,7 +27,7 @@ use crate::host::QuorumMeasure;
 const PRE_VOTE_VERSION: i16 = 2;
 /// First version of Fetch with `replica_state` in place of the replica id (KIP-903).
 pub(super) const REPLICA_STATE_VERSION: i16 = 15;
-/// Extra time for a response beyond the connection's time limit.
+/// The value for requests that need no time for their response beyond the connection's usual time limit.
 pub(super) const NO_EXTRA_TIME: Duration = Duration::ZERO;
 
 /// Reads the status and the one partition from a response. `None` if the response has an error code. It is a macro
@@ -84,7 +84,7 @@ pub(super) async fn exchange<E: Env>(
     response
 }
 
-/// An exchange with one replica.
+/// One request to one replica, with the connection on which it is sent.
 pub(super) struct PeerExchange<'a, E: Env> {
     driver: &'a RaftDriver<E>,
     pub(super) connection: &'a Connection<E>,

@@ -17,7 +17,8 @@ use super::RaftDriver;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// The longest wait before an append is retried. The log signals when its buffers have room, but not when a full disk has.
+/// The maximum wait before an append is retried. The log sends a signal when its buffers have room again, but there is no signal
+/// when a full disk has.
 const SPACE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Waits until an append is worth retrying after the log had no room.

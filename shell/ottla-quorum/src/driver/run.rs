@@ -57,7 +57,7 @@ impl<E: Env> RaftDriver<E> {
     }
 }
 
-/// Converts the machine's milliseconds to the clock's time.
+/// Converts the state machine's milliseconds to the clock's time.
 fn at(ms: i64) -> MonoTime {
     const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
     let ms = u64::try_from(ms).unwrap_or(0);

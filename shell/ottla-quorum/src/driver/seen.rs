@@ -11,7 +11,8 @@ pub(super) struct AppliedByNode {
     applied: watch::Sender<BTreeMap<i32, i64>>,
 }
 
-/// Limit for remembered nodes, far above the size of any cluster: clients with invented ids must not fill the memory.
+/// The maximum number of nodes to remember. It is far above the size of any cluster, and keeps clients with invented node ids from
+/// filling the memory.
 const NODES_MAX: usize = 100_000;
 
 impl AppliedByNode {

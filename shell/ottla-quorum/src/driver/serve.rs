@@ -1,5 +1,5 @@
-//! Serves Vote, BeginQuorumEpoch and EndQuorumEpoch to other replicas: converts Kafka's messages to the machine's
-//! types and back.
+//! Serves Vote, BeginQuorumEpoch and EndQuorumEpoch to other replicas: converts Kafka's messages to the state machine's types and
+//! back.
 
 use ottla_env::Env;
 use ottla_protocol::messages::{

@@ -33,8 +33,8 @@ const SUFFIX: &str = ".checkpoint";
 const PART: &str = ".part";
 /// Size limit: a snapshot is read into memory as a whole. No real cluster has this much metadata.
 const BYTES_MAX: u64 = 8 << 30;
-/// The file that `format` creates: with the first voters, and since Kafka 4.4 with the first records (KIP-1170). It
-/// replaces no part of the log.
+/// The offset and epoch in the name of the bootstrap snapshot, which `format` creates. That file has the first voters, and since
+/// Kafka 4.4 the first records (KIP-1170). It replaces no part of the log.
 const BOOTSTRAP: OffsetAndEpoch = OffsetAndEpoch { offset: 0, epoch: 0 };
 /// The file in the data directory in which older versions of Kafka's storage tool stored the first records.
 const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
@@ -244,7 +244,8 @@ async fn restart<E: Env>(
     data_dir.wait_stable(lsn).await.map_err(failed)
 }
 
-/// The voters in the latest snapshot, or in the one that formatted the quorum, with the last offset that it covers.
+/// The voter set in the latest snapshot, or in the bootstrap snapshot if there is no other. It is returned with the last offset
+/// that the snapshot covers.
 pub(super) fn voters<E: Env>(
     env: &E,
     folder: &Path,
@@ -352,7 +353,7 @@ impl<E: Env> RaftDriver<E> {
         self.env.run_blocking(read).await.map_err(|_| ErrorCode::BrokerNotAvailable)?
     }
 
-    /// Carries out an action of the machine for a snapshot that is being copied from the leader.
+    /// Carries out an action of the state machine for a snapshot that is being copied from the leader.
     pub(super) async fn carry_out_snapshot(&self, action: RaftAction) -> Result<(), String> {
         match action {
             RaftAction::WriteSnapshot { snapshot, position, bytes, last } => {

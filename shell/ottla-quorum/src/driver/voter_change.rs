@@ -206,13 +206,13 @@ impl<E: Env> PeerExchange<'_, E> {
         )))
     }
 
-    /// Converts a response that has no leader field.
+    /// Converts the error code of a response that does not name the leader into a response for the state machine.
     fn changed(&self, error_code: i16) -> QuorumResponse {
         QuorumResponse::VoterChange(self.answer(error_code, -1, -1, std::iter::empty()))
     }
 }
 
-/// Converts the machine's reply to a change of the quorum.
+/// Converts the state machine's reply to a change of the quorum.
 fn outcome(reply: Option<RaftReply>) -> Result<(), ErrorCode> {
     match reply {
         Some(RaftReply::Plain(ResponseStatus { error: ErrorCode::None, .. })) => Ok(()),

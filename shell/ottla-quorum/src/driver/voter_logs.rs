@@ -10,7 +10,7 @@ use ottla_raft::{NodeId, VoterLogs};
 
 use super::RaftDriver;
 
-/// No warning before this time: voters that start at about the same time need none.
+/// The delay before the first check, so that there is no warning if all voters start at about the same time.
 const FIRST_CHECK: Duration = Duration::from_secs(3);
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 /// Pause before the same warning is repeated.
@@ -69,7 +69,8 @@ impl<E: Env> RaftDriver<E> {
         raft.voters().get(NodeId(self.node_id)).is_some() && !raft.is_voter()
     }
 
-    /// The voters without an answer, without data and with data, while the quorum has no leader for that reason.
+    /// The voters grouped into those that do not respond, those without data and those with data. `None` unless voters without data
+    /// are the reason why the quorum has no leader.
     pub(super) fn voter_logs(&self) -> Option<VoterLogs> {
         self.core.lock().raft.voter_logs(self.now_ms())
     }

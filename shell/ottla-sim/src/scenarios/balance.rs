@@ -33,7 +33,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(900);
 const STEP_LIMIT: u64 = 20_000_000;
 /// Limit for the cluster to reach a state.
 const WAIT_LIMIT: Duration = Duration::from_secs(90);
-/// The broker whose disk fills. It is never a voter, whose metadata log would share the disk.
+/// The broker whose disk fills up. It is never a voter, because a voter's metadata log would be on the full disk too.
 const FILLED: i32 = 4;
 const SMALL_BYTES: u64 = 128 << 20;
 const ROOMY_BYTES: u64 = 1 << 40;
@@ -125,7 +125,8 @@ impl BalanceRun<'_> {
         Ok(())
     }
 
-    /// Causes the three events, with faults in between, and waits until the balancer has dealt with all of them.
+    /// Causes the three events (a broker joins, one dies, a disk fills) with faults in between, and waits until the balancer has
+    /// dealt with all of them.
     async fn make_events(&mut self) -> Result<(), String> {
         let mut events = vec![0, 1, 2];
         while !events.is_empty() {
@@ -152,8 +153,8 @@ impl BalanceRun<'_> {
         self.sim.sleep(Duration::from_millis(self.random.below(most_ms))).await;
     }
 
-    /// Fills a disk, but stays below the level at which the broker rejects records and asks to be fenced. Together with the
-    /// dead broker, over a third of the brokers would then be missing, and the balancer would pause.
+    /// Fills a disk, but stays below the level at which the broker rejects records and asks to be fenced. If it were fenced in
+    /// addition to the dead broker, over a third of the brokers would be missing, and the balancer would pause.
     fn fill_disk(&mut self) -> std::io::Result<()> {
         let disk = self.sim.disk(&name(FILLED));
         let wanted = SMALL_BYTES / 100 * self.random.between(81, 83);
@@ -227,8 +228,8 @@ impl BalanceRun<'_> {
         is_settled && layout.values().flatten().all(is_whole)
     }
 
-    /// Like `is_whole`, and the full disk is dealt with. The filler files take most of that disk, so it may stay full without
-    /// any replica.
+    /// Like `is_whole`, and the balancer has also relieved the full disk. Unrelated files take up most of that disk, so it may
+    /// still be full after all replicas have left it.
     fn is_healed(&self, layout: &TopicLayout, report: &BalanceReport) -> bool {
         let holds = layout.values().flatten().any(|one| one.replicas.contains(&FILLED));
         self.is_whole(layout, report) && (report.hindrances.is_empty() || !holds)

@@ -50,9 +50,9 @@ pub struct GroupLifeOutcome {
     pub took_ms: u64,
 }
 
-/// A request whose correct response is known.
+/// A request that is sent only to check the coordinator's response, because the correct response is known.
 enum Probe {
-    /// Must be rejected.
+    /// A request with an outdated generation, which the coordinator must reject.
     OldGeneration(GroupToken, String),
     Fenced(GroupToken, String),
     Commit {
@@ -131,7 +131,7 @@ impl GroupLifeRun {
             0..6 if self.members.len() < MEMBERS_MAX => self.arrive(),
             6..8 => self.leave(),
             8 if !self.members.is_empty() => {
-                // Killed without LeaveGroup.
+                // The member is killed, so it sends no LeaveGroup.
                 let index = self.random.index(self.members.len());
                 self.members.remove(index);
             }

@@ -30,7 +30,7 @@ const STOPS: (u64, u64) = (2, 7);
 /// Maximum number of write operations on the disk before a power cut.
 const EFFECTS_MAX: u64 = 300;
 const UP_MS_MAX: u64 = 300;
-/// Percentages of process runs in which the disk fails, and of those that end with a clean shutdown.
+/// The percentage of process runs in which the disk fails. The next constant is the percentage that end with a clean shutdown.
 const FAULTY_PERCENT: u64 = 20;
 const CLOSED_PERCENT: u64 = 20;
 /// Percentage of runs in which a bit is flipped at the end.

@@ -1,4 +1,5 @@
-//! Scenario: the log alone, without a broker, with power cuts at thousands of different moments per second.
+//! Scenario: the log alone, without a broker, under power cuts. Runs are so short that thousands of different moments for the cut
+//! are tried per second.
 //!
 //! All sizes are as small as possible, so that every run rolls segments, recycles files of the write-ahead log, and takes
 //! checkpoints.

@@ -1,6 +1,6 @@
-//! Scenario: the replication state machines of one partition alone (`ottla-replica`). Leaders and followers crash, fall behind,
-//! are disconnected and return, under a controller that is always right but late. Every invariant is checked at each step. At
-//! the end, without faults, the partition must recover and all replicas must have the same log.
+//! Scenario: the replication state machines of one partition alone (`ottla-replica`). Leaders and followers crash, fall behind, are
+//! disconnected and return. The controller is a model whose decisions are correct but arrive late. Every invariant is checked at
+//! each step. At the end, without faults, the partition must recover and all replicas must have the same log.
 
 mod controller;
 mod disk;

@@ -215,7 +215,8 @@ impl PowerCutRun<'_> {
     }
 }
 
-/// Generic, because the compiler can prove `Send` only if the environment's type is unknown.
+/// Spawns a task. This function is generic because the compiler can prove that the future is `Send` only for an unknown environment
+/// type.
 fn spawn<E: Env>(
     env: &E,
     name: &'static str,

@@ -14,7 +14,7 @@ use ottla_raft::{NodeId, RoleName};
 use faults::QuorumTrouble;
 use world::{QuorumConditions, QuorumWorld};
 
-/// Limits without faults: for electing a leader, and for its records to reach all replicas.
+/// The time limits after the last fault: this one for electing a leader, and the next one for its records to reach all replicas.
 const ELECTION_MS: i64 = 30_000;
 const SPREAD_MS: i64 = 10_000;
 

@@ -55,7 +55,8 @@ const CLIENTS: usize = 2;
 const TIME_LIMIT: Duration = Duration::from_secs(900);
 const STEP_LIMIT: u64 = 20_000_000;
 const OPERATOR_STEP_LIMIT: u64 = 500_000;
-/// Limits for each task while clients work, and after the last of them has ended.
+/// The limits above which a task counts as spinning in a busy loop: these while clients work, and the next ones after the last
+/// client has ended.
 const BUSY: SpinLimits = SpinLimits { steps_per_second: 20_000, calls_per_step: 500_000 };
 const IDLE: SpinLimits = SpinLimits { steps_per_second: 1_000, ..BUSY };
 /// Time for which the idle cluster is watched.
@@ -97,7 +98,7 @@ struct SwarmRun<'a> {
     random: Random,
     /// A separate random generator for newer options, so that adding an option does not change what existing seeds do.
     later: Random,
-    /// Random numbers for the clients of the run's [`Focus`].
+    /// The random generator for the clients that the run concentrates on; see [`Focus`].
     focused: Random,
     /// The object store, if the run has tiered topics.
     store: Option<FaultyStore<'a>>,
@@ -153,7 +154,8 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     let mut violations = std::mem::take(&mut run.setup.queue.lock().violations);
     violations.extend(run.setup.recorder.judge().violations);
     if nodes == 1 && !run.faults.flipped.is_empty() {
-        // The flipped bit may have destroyed records, so only contradictions count.
+        // The flipped bit may have destroyed records. So only records that nobody sent, and two values at one offset, count as
+        // violations.
         violations.retain(|violation| ["invented", "one_value"].contains(&violation.promise));
     }
     if run.losses.is_some() {

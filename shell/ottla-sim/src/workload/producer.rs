@@ -16,7 +16,8 @@ use super::{PRODUCE_NEWEST, RETRY, TOPIC, WorkloadSetup, connect};
 use crate::history::{Acknowledged, Written};
 use crate::wire::{RawConnection, WireError};
 
-/// With more than five batches in flight, the broker could not tell a retry from a gap.
+/// The maximum number of batches in flight. A broker remembers only a producer's last five batches, so with more it could not
+/// recognize a retry.
 const IN_FLIGHT_MAX: u64 = 5;
 /// Minimum and maximum number of records in a batch.
 const BATCH_RECORDS: (u64, u64) = (1, 8);

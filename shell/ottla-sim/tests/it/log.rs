@@ -32,7 +32,8 @@ fn a_log_violates_no_invariant_with_all_operations_and_faults() {
     assert_no_violations(Scenario::LogLife, 0, 20);
 }
 
-/// In these seeds the flipped bit hits records that no checkpoint covers.
+/// In these seeds the flipped bit hits records that were written after the last checkpoint. Only their batch may be lost, and the
+/// log must report that loss when it is opened.
 #[test]
 fn a_flipped_bit_costs_one_batch_that_the_start_names() {
     for seed in [83, 102, 145] {

@@ -19,7 +19,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 /// Pause between two checks of the checkpoint file.
 const STEP: Duration = Duration::from_micros(20);
 const NODE: &str = "n";
-/// Longer than any pause between two attempts.
+/// The time limit of a test. It is longer than any backoff of the log between two attempts.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Opens a data directory whose files are so small that a few appends fill them.

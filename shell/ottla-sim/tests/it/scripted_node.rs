@@ -64,7 +64,8 @@ fn groups_are_loaded_after_a_lack_of_file_descriptors() {
         let partition = TopicPartition::new(TOPIC, 0);
         let offsets = BTreeMap::from([(partition.clone(), 7)]);
         admin.set_group_offsets(&"g".into(), &offsets).await.unwrap();
-        // After one recovery the records are in a segment, which the next start opens only to load the group.
+        // Restart once, so that recovery moves the committed offset into a segment. The next start then opens that segment only
+        // when it loads the group.
         sim.kill(BROKER);
         begin(&sim, sim.restart(BROKER)).await;
         sim.kill(BROKER);

@@ -26,7 +26,7 @@ struct Partition {
     now_ms: i64,
     limit_ms: i32,
     is_awaited: bool,
-    /// Each stored ISR, with its time.
+    /// Each ISR that the controller has stored, with the time of the change.
     changes: Vec<(i64, Vec<i32>)>,
     successors: Vec<(i64, i32)>,
     /// The longest time from an append to its commit.

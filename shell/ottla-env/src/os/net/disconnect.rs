@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::net::Disconnector;
 
-/// The number of an open socket. The owner must drop this before it closes the socket.
+/// The descriptor number of an open socket, shared with other threads. The socket's owner must drop this before it closes the
+/// socket.
 pub(super) struct SharedDescriptor(Arc<Mutex<Option<RawFd>>>);
 
 impl SharedDescriptor {

@@ -61,7 +61,7 @@ impl NameChange {
 }
 
 impl DiskEffect {
-    /// Two numbers that identify this effect in a trace.
+    /// Two numbers that identify this change to the disk. They are added to the hash by which two runs are compared.
     pub(super) fn fingerprint(&self) -> (u64, u64) {
         match self {
             DiskEffect::Write { inode, position, bytes, .. } => {

@@ -154,7 +154,7 @@ pub struct DiskFault {
     /// Affected calls; all if empty.
     calls: Vec<Call>,
     part_of_path: String,
-    /// The fault ends when this call is made on its path.
+    /// The fault ends when a call of this kind is made on a path that the fault affects.
     ends_with: Option<Call>,
     /// Number of calls that still succeed.
     skip: u64,

@@ -11,7 +11,7 @@ use super::loss::LossChance;
 pub(super) const PAGE: usize = 4096;
 /// Bytes that a disk writes atomically.
 const SECTOR: usize = 512;
-/// Most versions of a page kept between two syncs. Older ones cannot survive a power cut.
+/// The maximum number of versions of a page that are kept between two syncs. Older versions cannot be what a power cut leaves.
 const VERSIONS_MAX: usize = 4;
 
 type DiskPage = Arc<[u8; PAGE]>;
@@ -272,8 +272,8 @@ fn page_of(position: u64) -> u64 {
     position / PAGE as u64
 }
 
-/// Picks one of the versions, whole or with some sectors of the durable page. `None` if the durable
-/// page survives.
+/// Chooses what a power cut leaves of a page: one of its unsynced versions, either whole or mixed with sectors of the durable
+/// version. `None` if the durable version survives unchanged.
 fn pick_page(
     durable: Option<&DiskPage>,
     versions: &[DiskPage],

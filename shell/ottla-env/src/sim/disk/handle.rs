@@ -1,4 +1,6 @@
 //! `SimDisk`: the handle of a simulated disk, with which tests read its contents, cut its power and inject faults.
+//!
+//! An *effect* is one change to the disk, such as a write, a sync or a rename.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -146,7 +148,7 @@ impl SimDisk {
         hangs.then(|| live.hangs.subscribe())
     }
 
-    /// Sets the duration of a durable step: between `min` and `max`, chosen by the seed.
+    /// Sets how long a disk operation such as a sync takes: between `min` and `max`, chosen by the seed.
     pub fn set_latency(&self, min: Duration, max: Duration) {
         self.live.lock().latency = (min, max.max(min));
     }

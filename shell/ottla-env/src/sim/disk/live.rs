@@ -1,4 +1,6 @@
 //! A disk in use: its contents, the process that uses it, and planned faults.
+//!
+//! An *effect* is one change to the disk, such as a write, a sync or a rename.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,7 +22,7 @@ use crate::sim::trace::Trace;
 
 /// Default size of a disk in bytes: practically unlimited.
 const CAPACITY: u64 = 1 << 40;
-/// Duration of a durable step, typical for a good SSD.
+/// The minimum and maximum duration of a disk operation such as a sync, typical for a good SSD.
 const LATENCY: (Duration, Duration) = (Duration::from_micros(50), Duration::from_micros(500));
 /// The wall clock of a disk outside any simulation: 2026-01-01.
 const WALL_MS: i64 = 1_767_225_600_000;
@@ -47,7 +49,7 @@ pub(in crate::sim) struct Live {
     pub(super) cut_after: Option<u64>,
     /// Whether the power was cut during an effect.
     pub(super) tripped: bool,
-    /// Set together with `tripped`, for the simulation.
+    /// A flag that is set together with `tripped`. The simulation reads it to learn that it must take the machine down.
     pub(in crate::sim) watch: Arc<AtomicBool>,
     pub(super) process: u64,
 }
@@ -104,7 +106,7 @@ impl Live {
         Ok(())
     }
 
-    /// Like `commit` for a write, but copies the bytes only if the effect is kept.
+    /// Like `commit` for a write, but avoids copying the bytes unless a recording or a planned power cut needs them.
     pub(super) fn commit_write(
         &mut self,
         inode: Inode,

@@ -36,7 +36,7 @@ impl LossPlan {
         LossPlan { keep: KeptWrites::Some { seed }, in_flight: false }
     }
 
-    /// Additionally, one more effect was in progress and may have left traces.
+    /// Makes the power fail during the next change to the disk, so that a part of that change may survive too.
     pub fn in_flight(self) -> LossPlan {
         LossPlan { in_flight: true, ..self }
     }
@@ -86,8 +86,8 @@ pub(super) struct LossChance {
 }
 
 impl LossChance {
-    /// Each power cut has its own rate of loss, from nothing to everything, with or without the names. With a fixed rate for every
-    /// page, the loss of all but one of a hundred pages would never occur.
+    /// Draws a rate of loss for this power cut, from no pages to all pages, and whether unsynced changes of file names survive.
+    /// With one fixed rate, extreme cases such as the loss of all but one of a hundred pages would never occur.
     fn seeded(seed: u64) -> LossChance {
         let mut random = Random::new(seed);
         let data = [0, 10, 50, 90, 100][random.index(5)];

@@ -1,5 +1,4 @@
-//! Calls by path on a simulated disk. They check what the kernel would check and then apply
-//! effects.
+//! The calls of a simulated disk that take a path. Each makes the checks that the kernel would make, and then changes the disk.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;

@@ -135,7 +135,7 @@ impl File for SimFile {
         self.read_at(buf, position)
     }
 
-    /// The seed decides. Any page may have been evicted, even if it was just read.
+    /// Whether a range is cached is decided at random. Any page may have been evicted, even if it was just read.
     fn is_cached(&self, _position: u64, _len: u64) -> bool {
         !self.disk.live.lock().random.chance(EVICTED_PERCENT)
     }

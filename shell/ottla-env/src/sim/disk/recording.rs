@@ -1,5 +1,5 @@
-//! A recording of all effects on a disk. It can restore the disk as if the power had failed at any
-//! point between them.
+//! A recording of all changes ("effects") to a simulated disk. From it, the disk can be rebuilt as if the power had failed between
+//! any two of them.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::handle::SimDisk;
 use super::loss::LossPlan;
 use super::state::DiskState;
 
-/// Effects between two saved states: the most that must be replayed to reach any point.
+/// The number of effects between two saved states of the disk. At most this many must be replayed to reach any point.
 const CHECKPOINT_EFFECTS: usize = 128;
 
 /// The recorded effects. The disk appends to them and recordings read them.

@@ -9,7 +9,7 @@ use super::{MachineId, PipeId};
 
 /// First port used for port 0 and for outgoing connections.
 const FIRST_FREE_PORT: u16 = 32_768;
-/// Most connections that wait to be accepted, as on a real machine.
+/// The maximum number of connections that wait to be accepted, as on a real machine.
 const BACKLOG: usize = 4096;
 
 /// A connection as the listener gets it.

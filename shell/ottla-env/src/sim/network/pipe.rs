@@ -25,7 +25,7 @@ enum Packet {
     End,
 }
 
-/// Tells when a reader can read.
+/// When the reader of a connection can next read something.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::sim) enum Readiness {
     Now,

@@ -7,7 +7,8 @@ use ottla_env::time::Elapsed;
 use ottla_env::{Env, MonoTime};
 use tokio::sync::mpsc;
 
-/// Only in simulation: real tasks run in any order if their threads get no processor until several sleeps are over.
+/// This is tested only in simulation. On a busy machine, real tasks may wake in any order if several sleeps end before their
+/// threads get a processor.
 #[test]
 fn sleeps_end_in_the_order_of_their_times() {
     super::in_simulation(|env, _root| async move {

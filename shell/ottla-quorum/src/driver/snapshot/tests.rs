@@ -67,7 +67,7 @@ fn records_are_written_at_the_clusters_metadata_version() {
         let whole = write::encode(AT, 0, None, &[], &records).unwrap();
         let (header, batch) = batches(&whole).nth(1).unwrap().unwrap();
         let values = ottla_protocol::records::records(&header, &batch, BATCH_BYTES_MAX).unwrap();
-        // A value begins with the version of its frame, its kind and its version.
+        // A metadata record begins with its frame version, its type and its version, so the third byte is the version.
         values.map(|record| record.unwrap().value.unwrap()[2]).collect()
     };
     assert_eq!(versions(33), [0, 4, 2]);

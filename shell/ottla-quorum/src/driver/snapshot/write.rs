@@ -21,9 +21,9 @@ use super::{BOOTSTRAP, BYTES_MAX, Contents, PART, name};
 const BATCH_BYTES: usize = 512 << 10;
 
 impl<E: Env> RaftDriver<E> {
-    /// Writes `records` as the snapshot of all metadata below `at.offset`. Does nothing if there is a later snapshot,
-    /// or if `at` is not committed on this node. One that `replaces_all` takes the place of all earlier records and snapshots,
-    /// because some are damaged.
+    /// Writes `records` as the snapshot of all metadata below `at.offset`. Does nothing if there is a later snapshot, or if `at` is
+    /// not committed on this node. With `replaces_all`, all earlier records and snapshots are deleted afterwards, because some of
+    /// them are damaged.
     pub async fn take_snapshot(
         &self,
         at: OffsetAndEpoch,
@@ -46,7 +46,8 @@ impl<E: Env> RaftDriver<E> {
                 "cannot read the history of the metadata for a snapshot; the metadata log grows until one succeeds"
             );
         };
-        // Without the lineage the snapshot is still correct, but a node that fetches it cannot check it against its own log.
+        // The lineage (the fingerprint of each epoch's first batch) is optional. Without it the snapshot is still correct, but a
+        // node that fetches it cannot check it against its own log.
         let lineage = lineage.unwrap_or_default();
         let folder = self.folder.clone();
         let now_ms = self.env.wall_ms();

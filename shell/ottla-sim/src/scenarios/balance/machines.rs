@@ -10,10 +10,10 @@ use ottla_on_sim::{NodeLaunch, NodeSettings, ProcessRoles, quorum_voters};
 use crate::node::{Flush, PORT};
 
 pub(super) const BROKERS: i32 = 5;
-/// Id of the controller that is no broker.
+/// The node id of the separate controller.
 const CONTROLLER: i32 = 6;
 pub(super) const INTERVAL: Duration = Duration::from_millis(300);
-/// Longer than a session timeout and a restart.
+/// The time after which the balancer replaces a missing broker. It is longer than a session timeout plus a restart.
 const ABSENT: Duration = Duration::from_secs(15);
 
 pub(super) struct BalanceMachines<'a> {

@@ -34,7 +34,8 @@ const REST_FOR: Duration = Duration::from_secs(8);
 const TOPIC: &str = "bursts";
 const PARTITIONS: i32 = 6;
 const RETENTION_BYTES: &str = "65536";
-/// A disk above this share has no room. The balancer's limit is 80 %, and its figures may be a moment old.
+/// The balancer must add no replica to a disk that is fuller than this. Its own limit is 80 %, and the extra percent allows for
+/// slightly outdated figures.
 const NO_ROOM_PERCENT: u64 = 81;
 
 #[derive(Debug, Clone, Copy)]

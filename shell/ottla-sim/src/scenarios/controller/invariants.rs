@@ -16,7 +16,7 @@ pub(super) struct Invariants {
     leaders: BTreeMap<(PartitionId, i32), i32>,
     /// The length that each broker reports for all its logs.
     pub(super) log_ends: BTreeMap<i32, i64>,
-    /// The broker that is registering and may have lost records.
+    /// The broker that may have lost records, because it is registering after an unclean stop or reports a new directory.
     pub(super) suspect: Option<i32>,
     /// The brokers that the current decision fences. The record that fences a broker comes after the records that change its
     /// partitions.

@@ -31,9 +31,9 @@ use ottla_protocol::{Str, Uuid};
 
 use super::invariants::Invariants;
 
-/// Maximum number of topics in a run.
+/// The maximum number of topics in a run.
 const TOPICS_MAX: usize = 8;
-/// Limit for ticks in a row. A timer that is always due would never end.
+/// The maximum number of consecutive ticks. It detects a timer that is always due, which would cause an endless loop.
 const TICKS_MAX: usize = 10_000;
 /// The value of `fenced` in a record that fences a broker.
 const FENCE: i8 = 1;
@@ -186,8 +186,8 @@ impl ControllerWorld {
         self.check_new_life(id, is_clean);
     }
 
-    /// After a restart, the broker is in no ISR. After an unclean stop, it is not an eligible leader either, because it
-    /// may have lost acknowledged records (KIP-966). Only a partition's single replica stays.
+    /// Checks that a restarted broker is in no ISR. After an unclean stop it must not be an eligible leader replica either, because
+    /// it may have lost acknowledged records (KIP-966). A partition with only this one replica is an exception.
     fn check_new_life(&mut self, id: i32, is_clean: bool) {
         let image = self.image();
         let has_eligible = image.features.has_eligible_leader_replicas();

@@ -54,7 +54,7 @@ impl SimMember {
         SimMember { version, identity, stage, beating, next_heartbeat_ms: 0 }
     }
 
-    /// Name of the owner of the member's partitions. Successors of a static member have the same name.
+    /// The name under which the member owns partitions. A static member keeps this name across restarts.
     pub(super) fn owner(&self) -> Str {
         self.identity.instance.map_or(self.identity.member_id.clone(), Str::from)
     }

@@ -18,7 +18,7 @@ pub(super) struct GroupWorld {
     /// Number of records that survive a crash.
     durable: usize,
     settings: GroupSettings,
-    /// Responses, each with the length of the log when it was made.
+    /// The responses that are not delivered yet, each with the number of log records that must be durable before it may be.
     answers: BTreeMap<GroupToken, (usize, GroupReply)>,
     next_token: u64,
 }

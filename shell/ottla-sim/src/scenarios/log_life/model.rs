@@ -13,7 +13,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions};
 const PADDING_MAX: usize = 1200;
 /// Maximum number of records in a batch.
 const RECORDS_MAX: u64 = 6;
-/// Number of batches that Kafka remembers for each producer.
+/// The number of recent batches that Kafka remembers for each producer, to recognize duplicates.
 const REMEMBERED: usize = 5;
 /// Timestamps are up to this many steps in the past, so that many are equal or out of order.
 const TIME_STEPS: u64 = 20;
@@ -45,7 +45,7 @@ pub(super) struct TopicModel {
     pub(super) created: bool,
     /// Whether its deletion was requested.
     pub(super) delete_tried: bool,
-    /// The acknowledged log start offset, and the highest requested one.
+    /// The log start offset that DeleteRecords has acknowledged. The next field has the highest one that was requested.
     pub(super) start_acked: i64,
     pub(super) start_tried: i64,
     next_sequence: i32,
@@ -62,7 +62,7 @@ pub(super) struct TopicModel {
 pub(super) struct ReadLog {
     pub(super) log_start: i64,
     pub(super) high_watermark: i64,
-    /// The offsets that were lost to a flipped bit, and that the log reported as a gap at its start.
+    /// The offsets that a flipped bit has destroyed, and that the log has reported as missing since it was opened.
     pub(super) lost: Range<i64>,
     pub(super) records: Vec<(i64, RecordNumber)>,
 }

@@ -13,7 +13,8 @@ use super::{LogLifeJob, LogLifeOutcome, fail, work};
 use crate::node::BROKER;
 use crate::temporary_faults::{TemporaryFault, is_chosen};
 
-/// Percentage of seeds with temporary faults, and percentage of the process runs of those seeds that have one.
+/// The percentage of seeds that have temporary faults. The next constant is the percentage of such a seed's process runs that get
+/// one.
 const RUNS_PERCENT: u64 = 40;
 const LIVES_PERCENT: u64 = 60;
 /// Longest duration of a fault.

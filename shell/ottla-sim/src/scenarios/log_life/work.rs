@@ -21,7 +21,7 @@ use super::{LogLifeJob, files};
 
 /// Maximum number of batches to append before waiting for the first one to be durable.
 const AHEAD_MAX: usize = 5;
-/// Long enough for the machine to go down, if a power cut was the cause of a disk error.
+/// The pause after a disk error. If a power cut has caused the error, the machine is down before the pause ends.
 const DYING: Duration = Duration::from_millis(1);
 /// Pause before a retry on a failing disk.
 const TRY_AGAIN: Duration = Duration::from_millis(5);
@@ -134,7 +134,7 @@ async fn begin<E: Env>(
     job: &Arc<LogLifeJob>,
     data_dir: &DataDir<E>,
 ) -> Result<Vec<WorkTopic<E>>, String> {
-    // Differences do not count if the disk is failing because of a power cut.
+    // Differences between the logs and their models do not count if the disk is failing because of a power cut.
     let so_far = job.wrong.lock().len();
     let inspected = inspect(job, data_dir);
     let new = job.wrong.lock().split_off(so_far);
@@ -578,5 +578,5 @@ impl<E: Env> Worker<E> {
     }
 }
 
-/// Base offset and log sequence number, or the error.
+/// The result of an append: the batch's base offset and its position in the write-ahead log, or the error.
 type AppendResult = Result<(i64, u64), AppendError>;

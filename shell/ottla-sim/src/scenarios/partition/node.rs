@@ -29,11 +29,12 @@ pub(super) struct PartitionNode {
     pub(super) log_generation: u64,
     /// Broker epoch of the node's registration.
     pub(super) broker_epoch: i64,
-    /// Number of the last decision that the node knows of.
+    /// The sequence number of the last controller decision that the node knows of.
     pub(super) seen: u64,
     /// Number of the current fetch. Responses to older ones are ignored.
     pub(super) awaits: Option<u64>,
-    /// Records to acknowledge: by their last offset, with the leader epoch of the append and their values.
+    /// The produce requests that wait for their acknowledgement, by last offset. Each has the leader epoch of its append and its
+    /// values.
     pub(super) waiting: BTreeMap<i64, (i32, Vec<u64>)>,
 }
 

@@ -15,7 +15,8 @@ use super::controller::{AlterIsrResult, ModelController, ModelState};
 use super::node::{PartitionNode, SimRole};
 use super::watchers::PartitionInvariants;
 
-/// Limits for a whole run and for one moment, which only an endless loop reaches.
+/// The maximum number of steps in a whole run, and (next constant) at one moment of virtual time. Only an endless loop reaches
+/// them.
 const STEPS_MAX: u64 = 3_000_000;
 const STEPS_AT_ONCE_MAX: u64 = 20_000;
 /// `replica.lag.time.max.ms`, `replica.fetch.wait.max.ms`, and the time after which a fetch counts as lost.

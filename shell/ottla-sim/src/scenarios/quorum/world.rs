@@ -70,7 +70,7 @@ pub(super) struct QuorumNode {
     held: Vec<QuorumMessage>,
     /// Requests without a response: the sender, its correlation id, and whether a snapshot is fetched.
     open: BTreeMap<RaftToken, (NodeId, u64, bool)>,
-    /// Time of the last fetch of each voter, and time since when this node is the leader.
+    /// The time of each voter's last fetch from this node. The next field has the time at which this node became the leader.
     fetched_ms: BTreeMap<NodeId, i64>,
     leads_since_ms: i64,
 }

@@ -2,6 +2,8 @@
 //! within a short run.
 //!
 //! The disks have Kafka's files: a snapshot of the metadata with `STEADY`, and empty logs that begin at a high offset.
+//!
+//! `STEADY` is the main topic of the simulated cluster. It exists for the whole run, and no client deletes its records.
 
 use std::io::{self, Error};
 use std::path::Path;
@@ -26,7 +28,7 @@ use super::work::STEADY;
 
 pub(super) const STEADY_ID: Uuid = Uuid::from_halves(0x5354_4541_4459, 0x4147_4544);
 const CLUSTER_ID: &str = "YW4gYWdlZCBjbHVzdGVyIQ";
-/// The first offsets are this far below the power of two that they are to pass.
+/// Each log begins this many offsets below the power of two that it should pass during the run.
 const OFFSETS_LEFT: i64 = 60;
 const FIRST_EPOCH: i32 = (1 << 15) - 3;
 /// The resource type of a topic in Kafka's configuration records.

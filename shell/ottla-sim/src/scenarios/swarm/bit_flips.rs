@@ -19,7 +19,7 @@ use super::{RECOVERY_LIMIT, SwarmRun, work};
 
 pub(super) const SCRUB_INTERVAL: Duration = Duration::from_secs(4);
 
-/// The node that was hit and its flips, by partition.
+/// For each partition, the node whose replica was damaged, and the bits that were flipped there.
 #[derive(Default)]
 pub(super) struct FlippedBatches(BTreeMap<String, (usize, Vec<FlippedBit>)>);
 
@@ -27,7 +27,7 @@ struct FlippedBit {
     path: PathBuf,
     byte: u64,
     bit: u8,
-    /// The position of its batch, and the batch's bytes after the flip.
+    /// The position of the damaged batch in its file, and the batch's bytes after the flip.
     batch: (usize, Vec<u8>),
 }
 
@@ -93,7 +93,8 @@ impl FlippedBatches {
 }
 
 impl SwarmRun<'_> {
-    /// Waits until the scrubbers have read everything, and no node reports damaged or missing records.
+    /// Waits until each node's scrubber (the background CRC check) has read all segments, and no node reports damaged or missing
+    /// records.
     pub(super) async fn until_repaired(&mut self) -> Result<(), String> {
         if self.faults.flipped.is_empty() || self.setup.choice.nodes == 1 {
             return Ok(());

@@ -1,5 +1,5 @@
-//! Options that a seed chooses: a random subset of all faults and workloads, because many bugs appear only if some of them are
-//! absent.
+//! The options that a seed chooses for a run of the swarm scenario, which simulates a whole cluster. Each run gets a random subset
+//! of all faults and workloads, because many bugs appear only if some of them are absent.
 
 use ottla_config::keys::ottla::METADATA_VERSIONS;
 use ottla_env::sim::Random;
@@ -86,7 +86,7 @@ impl SwarmFault {
     /// Percentage of runs in which the fault may happen.
     fn percent(self, nodes: usize) -> u64 {
         match self {
-            // Without another replica, the record is lost, and most invariants cannot be kept.
+            // A single node has no other replica to repair the record from, so most invariants cannot be checked in such a run.
             SwarmFault::BitFlip if nodes == 1 => 5,
             SwarmFault::Ring if nodes < 4 => 0,
             _ => 35,
@@ -147,7 +147,7 @@ pub enum Focus {
     Tier,
 }
 
-/// Percentage of runs that have only the clients of their focus. Such runs are quicker.
+/// The percentage of runs that have only the kind of clients that their `Focus` selects. Such runs are quicker.
 const ALONE_PERCENT: u64 = 60;
 
 /// Transactional clients.
@@ -181,7 +181,8 @@ impl CompactionWork {
         CompactionWork {
             roll_ms: [300, 1_500][random.index(2)],
             map_bytes: [600, 1 << 20][random.index(2)],
-            // As in Kafka, a replica that is away for longer than this misses tombstones and markers.
+            // In a cluster, tombstones and transaction markers are never deleted. As in Kafka, a replica that is down for longer
+            // than `delete.retention.ms` would miss them.
             delete_retention_ms: if nodes == 1 { 2_000 } else { 1 << 40 },
         }
     }
@@ -261,7 +262,8 @@ impl Moves {
 }
 
 impl SwarmOptions {
-    /// Options that were added later draw from `later`, so that older seeds keep their other options.
+    /// Chooses the options of a run. Newer options draw from the separate generator `later`, so that adding one does not change the
+    /// other options of existing seeds.
     pub(super) fn new(nodes: usize, random: &mut Random, later: &mut Random) -> SwarmOptions {
         let faults =
             SwarmFault::ALL.into_iter().filter(|fault| random.chance(fault.percent(nodes)));
@@ -345,7 +347,7 @@ impl SwarmOptions {
         let has_both = random.chance(20);
         if focus == Focus::Compaction {
             self.compaction = Some(CompactionWork::new(self.nodes, random));
-            // The cleaner has work only after the first flush.
+            // Make the run longer, because the log cleaner has work only after the first flush of records to segments.
             self.faults_ms += 15_000;
         }
         if focus != Focus::Consumers || has_both {

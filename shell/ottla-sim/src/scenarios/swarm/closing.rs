@@ -1,5 +1,5 @@
-//! The checks after the last fault: writes are accepted, replicas are in sync, all nodes have the same metadata, and the group
-//! is stable. Then everything is read back.
+//! The checks of the swarm scenario after the last fault: writes are accepted, replicas are in sync, all nodes have the same
+//! metadata, and the consumer group is stable. Then everything is read back.
 //!
 //! The checks are based on KIP-101, KIP-279 and KIP-966, and on typical bugs of recovery: an ISR that never grows again, a
 //! missed failover, and an observer that never catches up.
@@ -93,7 +93,7 @@ impl SwarmRun<'_> {
                 levels
                     .push(upgrader::level(env, *address).await.map_err(|error| error.to_string()));
             }
-            // The response to an upgrade proves only that one broker has it; the others follow soon.
+            // The response to an upgrade proves only that one broker has the new version. The other nodes get time to follow.
             if let Some(least) = levels.iter().flatten().min().filter(|least| **least < agreed)
                 && self.left(calm_since).is_zero()
             {
@@ -345,8 +345,8 @@ impl SwarmRun<'_> {
             let is_cleaned =
                 self.setup.choice.compaction.is_some() || !self.faults.flipped.is_empty();
             if is_compacted && is_cleaned {
-                // Each replica is compacted on its own, so their files may differ. A flipped bit rolls a segment, and so also
-                // gives the cleaner work.
+                // Skip compacted partitions: each replica is compacted on its own, so their files may differ. After a flipped bit
+                // this also holds for the internal topics, because the damage rolls a segment that the cleaner can then compact.
                 continue;
             }
             let below = if is_metadata { quorum.high_watermark } else { i64::MAX };

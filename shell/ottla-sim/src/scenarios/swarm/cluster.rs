@@ -62,7 +62,7 @@ pub(super) struct SwarmCluster<'a> {
     queue: Option<QueueWork>,
     /// The object store of tiered topics.
     pub(super) store: Option<SimStore>,
-    /// Set if the scrubber has a short interval.
+    /// The interval of the scrubber (the background CRC check), if the run sets a short one.
     scrub_interval: Option<Duration>,
     /// Number of brokers; they are the first nodes.
     brokers: usize,

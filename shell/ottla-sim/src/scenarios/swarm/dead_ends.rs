@@ -1,4 +1,6 @@
-//! Handles the two states after a flipped bit in which a partition needs an operator (see `docs/reference/storage.md`).
+//! Handles the two states after a flipped bit in which a partition needs an operator (see `docs/reference/storage.md`). In the
+//! first, a damaged replica is the only one with those records, so the operator restores the file. In the second, no replica is
+//! eligible to lead, so the operator forces an unclean election.
 //!
 //! The simulated operator acts only if the nodes report such a state. He accepts no loss of records, so all invariants are
 //! still checked.
@@ -17,7 +19,7 @@ use ottla_protocol::{Request, Str};
 use super::SwarmRun;
 use crate::wire::RawConnection;
 
-/// With this replica id and time, any replica answers ListOffsets with its log end.
+/// A ListOffsets request with this replica id and the timestamp `LATEST` gets the log end offset from any replica, even a follower.
 const DEBUGGER: i32 = -2;
 const LATEST: i64 = -1;
 

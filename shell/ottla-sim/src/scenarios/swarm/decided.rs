@@ -1,5 +1,5 @@
-//! Checks of transactions after the last fault. Every transaction must be decided, also those of clients that are gone,
-//! and the copies must equal their originals.
+//! Checks transactions after the last fault. Every transaction must be committed or aborted, also those of clients that are gone.
+//! The output topic of the read-process-write clients ("copiers") must have exactly the committed records of their input topic.
 
 use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::MonoTime;

@@ -21,9 +21,9 @@ const ROOM: (u64, u64) = (0, 1 << 18);
 const LOST_PERCENT: u64 = 40;
 /// Longest time that a failed process still runs.
 const DYING_MS_MAX: u64 = 50;
-/// Percentage of faults that are temporary, in runs that have temporary faults.
+/// The percentage of faults that are temporary, which means that they do not end the process, in runs that have such faults.
 const TEMPORARY_PERCENT: u64 = 60;
-/// Largest error of a wall clock. A record may be up to an hour ahead.
+/// The maximum error of a wall clock. It stays below one hour, because brokers reject timestamps that are further in the future.
 const SKEW_MS_MAX: u64 = 50 * 60_000;
 /// Largest error of a clock's speed: one percent.
 const DRIFT_PPM_MAX: u64 = 10_000;
@@ -205,7 +205,7 @@ impl<'a> SwarmFaults<'a> {
             }
             FaultEnd::Pass(index, kind) => {
                 self.end_temporary_faults(index, cluster);
-                // Some errors are final for a process, so restart it.
+                // A process cannot recover from some disk errors, so restart it.
                 if matches!(kind, TemporaryFault::Calls | TemporaryFault::NoCalls)
                     && !self.will_restart[index]
                 {

@@ -70,7 +70,7 @@ pub(super) fn segments(disk: &SimDisk, folder: &Path) -> std::io::Result<Vec<Pat
     Ok(entries.map(|entry| folder.join(entry.name)).collect())
 }
 
-/// The identifying part of each value in these segments. A damaged batch is an error.
+/// The name of each record in these segments, which is its value without the padding. A damaged batch is an error.
 pub(super) fn values(disk: &SimDisk, segments: &[PathBuf]) -> std::io::Result<BTreeSet<String>> {
     read_values(disk, segments, false)
 }
@@ -84,8 +84,8 @@ pub(super) fn intact_values(
     read_values(disk, segments, true)
 }
 
-/// The values in a `-stray` folder of `root`. Torn batches are ignored if the node did not know the folder: it keeps such a
-/// folder unchanged, and a power cut may have torn it earlier.
+/// The values in a `-stray` folder of `root`. Torn batches are ignored if the node found the folder without knowing the partition,
+/// because it does not repair such a folder after a power cut.
 pub(super) fn aside_values(
     disk: &SimDisk,
     root: &Path,

@@ -2,6 +2,8 @@
 //!
 //! He performs one action at a time, and waits after each until every replica is in sync. So he never destroys the last copy of
 //! a record, except in a `RiskyAction`.
+//!
+//! `STEADY` is the main topic of the simulated cluster. It exists for the whole run, and no client deletes its records.
 
 mod disks;
 mod risky_actions;
@@ -63,7 +65,8 @@ impl SwarmRun<'_> {
         self.write_everywhere().await
     }
 
-    /// The usual checks at the end, and those of rebuilt state and of the disks.
+    /// Runs the usual final checks. Also checks that state which is rebuilt from the logs is unchanged, and that the disks have
+    /// neither leftover logs nor lost records.
     pub(super) async fn close_after_operator(&mut self) -> Result<(), String> {
         let env = self.clients[0].clone();
         self.until_healthy().await?;
@@ -104,7 +107,7 @@ impl SwarmRun<'_> {
             let served = served.into_iter().map(|(_, value)| value).collect();
             let acknowledged = self.setup.recorder.acknowledged(STEADY, index);
             let mut set_aside = self.set_aside(&name)?;
-            // Records that the log has given up but that are still in the bucket count as kept too.
+            // Records that the log no longer serves but that are still in the tiered storage bucket count as kept too.
             set_aside.extend(self.tiered_values(STEADY, index)?);
             if let Some(wrong) = losses.holds(&name, &acknowledged, &served, &set_aside) {
                 self.wrong(&wrong.to_string());
@@ -197,7 +200,7 @@ impl SwarmRun<'_> {
         self.cluster.restart(node);
     }
 
-    /// Starts a node. Sometimes its first start ends in a crash, which must not make it forget a loss.
+    /// Starts a node. Sometimes its first start ends in a crash, after which the node must still know that it has lost data.
     async fn start_and_maybe_crash(&mut self, node: usize) {
         self.start(node);
         if !self.focused.chance(CRASH_PERCENT) {

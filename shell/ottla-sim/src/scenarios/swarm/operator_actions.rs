@@ -2,7 +2,7 @@
 
 use ottla_env::sim::Random;
 
-/// The operator's part of a run.
+/// The actions that the simulated operator performs in one run.
 #[derive(Debug, Clone)]
 pub(super) struct OperatorWork {
     pub(super) deeds: Vec<OperatorAction>,
@@ -82,7 +82,8 @@ impl OperatorWork {
     ) -> OperatorWork {
         let is_possible = |action: &OperatorAction| {
             (brokers >= 3 || !action.needs_replicas())
-                // A separate controller rejects a broker's `listeners`, because it checks them against its own file.
+                // Skip `BadSetting` if there are separate controllers. They reject a broker's dynamic `listeners`, because they
+                // validate it against their own configuration file.
                 && (controllers == 0 || *action != OperatorAction::BadSetting)
                 && (has_two_directories || !action.needs_two_directories())
         };
@@ -119,7 +120,7 @@ impl OperatorWork {
 }
 
 impl OperatorAction {
-    /// `Shuffle` has many forms, so it is drawn more often.
+    /// The actions to choose from. `Shuffle` is listed several times, because it has many variants.
     const ALL: [OperatorAction; 18] = [
         OperatorAction::Visit(Maintenance::Nothing),
         OperatorAction::Visit(Maintenance::Reorder),

@@ -1,4 +1,5 @@
-//! The share group workload: workers accept, release, reject, renew, stall and die, with and without Ottla's extensions.
+//! The share group workload: the group's members ("workers") accept, release, reject and renew records ("jobs"), stall and die,
+//! with and without Ottla's extensions of share groups.
 //!
 //! The workers record every request in a history of their own, which is checked against the topic and its dead letters.
 
@@ -95,7 +96,8 @@ pub(super) fn begin(
     tasks
 }
 
-/// Records when a broker knows that it does not lead a partition. After that it must load the share partition's state again.
+/// Polls a broker's metadata, and records the times at which it knows that it does not lead a partition. If it leads the partition
+/// later, it must have reloaded the share partition's state.
 async fn watch_role<E: Env>(env: E, setup: Arc<SwarmSetup>, node: i32, mut random: Random) {
     const PAUSE: Duration = Duration::from_millis(300);
     let mut caller = RawClient::new(&env, &setup, &mut random);

@@ -1,5 +1,6 @@
-//! Checks that state which is rebuilt from the log equals the live state. Replicas that were truncated, fetched again or moved
-//! must report the same as those that never were, and the whole cluster must report the same after a restart as before.
+//! Checks that state which a broker rebuilds from the log (producers, transactions, leader epochs) equals the live state. Replicas
+//! that were truncated, fetched again or moved must report the same as the other replicas, and the whole cluster must report the
+//! same after a restart as before.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

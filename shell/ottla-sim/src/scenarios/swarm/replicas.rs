@@ -19,7 +19,7 @@ use crate::wire::RawConnection;
 /// The newest version that names topics by name. Since version 11, followers serve it too (KIP-392).
 const FETCH_NEWEST: i16 = 12;
 const FETCH_BYTES: i32 = 1 << 20;
-/// Maximum number of responses without records, half a second each.
+/// The maximum number of fetch responses without records before a read fails. Each takes half a second.
 pub(super) const WAITS_MAX: u32 = 20;
 
 /// A hash of each batch, by base offset.

@@ -26,7 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Limit for the controller to learn the directory of a replica: a node repeats its report after a second, and waits up
 /// to ten seconds for a response.
 const REPORT_LIMIT: Duration = Duration::from_secs(15);
-/// A value for the copy throttle that is as good as no limit.
+/// A value for the throttle of moves between log directories that is practically unlimited.
 const UNLIMITED: &str = "1000000000";
 /// Limit for the size of a decompressed batch of the metadata log.
 const BATCH_MAX: usize = 64 << 20;
@@ -58,7 +58,8 @@ impl SwarmRun<'_> {
             }
         };
         if self.setup.choice.operator.is_some() {
-            // Snapshots have replaced the beginning of the metadata log, which `misplaced` needs.
+            // Skip the check, because `misplaced` replays the metadata log from offset 0, and snapshots have replaced its
+            // beginning.
             return Ok(ReplicaDirs::new());
         }
         self.sim.sleep(REPORT_LIMIT).await;

@@ -46,9 +46,9 @@ impl SwarmRun<'_> {
         Ok(Some(spawn(env, "archivist", run)))
     }
 
-    /// Confirms that the topic on prepared disks (`aged.rs`) has no records below its first offset.
-    /// `docs/reference/tiered-storage.md` asks an operator to do that if a leader has failed just when tiering was turned on. It
-    /// deletes nothing. If a partition needs the confirmation and rejects it, the later checks fail.
+    /// Sends DeleteRecords up to the first offset of the topic on prepared disks (`aged.rs`). This deletes nothing, but confirms
+    /// that no earlier records exist in the tier. `docs/reference/tiered-storage.md` asks an operator to do that if a leader has
+    /// failed just when tiering was turned on. If a partition needs this confirmation and rejects it, the later checks fail.
     pub(super) async fn confirm_tier_start(&self) {
         let first = self.first_offset();
         if self.store.is_none() || first == 0 {

@@ -47,7 +47,7 @@ pub(super) const SHORT: &str = "short";
 pub(super) const FLEETING: &str = "fleeting";
 /// A topic that gets more partitions.
 pub(super) const GROWING: &str = "growing";
-/// A topic with transactions, and its copy.
+/// A topic that gets transactions. Read-process-write clients copy its committed records to the topic `COPIES`.
 pub(super) const LEDGER: &str = "ledger";
 pub(super) const COPIES: &str = "copies";
 /// A compacted topic with one partition.
@@ -93,7 +93,7 @@ pub(super) struct SwarmSetup {
     pub(super) topic_generation: AtomicU64,
     /// All ids that `FLEETING` has had, the current one last.
     pub(super) fleeting_ids: Mutex<Vec<Uuid>>,
-    /// Partitions that `GROWING` has at least.
+    /// The number of partitions that `GROWING` is known to have. It may have more.
     pub(super) grown: AtomicI32,
     /// The highest metadata version that a successful upgrade has set.
     pub(super) level: AtomicI16,
@@ -284,7 +284,8 @@ pub(super) fn place(topic: &str, partition: i32) -> RecordPlace<&str> {
     RecordPlace::named(topic, partition)
 }
 
-/// Generic, because the compiler can prove `Send` only if the environment's type is unknown.
+/// Spawns a task. This function is generic because the compiler can prove that the future is `Send` only for an unknown environment
+/// type.
 pub(super) fn spawn<E: Env>(
     env: &E,
     name: &'static str,

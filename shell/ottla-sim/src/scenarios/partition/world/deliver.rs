@@ -234,7 +234,7 @@ impl PartitionWorld {
         (LeaderResponse::Records { high_watermark, log_start: 0, is_empty: log.is_empty() }, log)
     }
 
-    /// Adds the end offset of the leader's epoch in the follower's own log.
+    /// Completes a response that reports diverging logs: adds the end offset that the leader's epoch has in the follower's own log.
     fn with_own_end(&self, id: i32, answer: LeaderResponse) -> LeaderResponse {
         match answer {
             LeaderResponse::Diverging { leaders, .. } => LeaderResponse::Diverging {

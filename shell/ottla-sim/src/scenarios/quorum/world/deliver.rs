@@ -64,8 +64,8 @@ impl QuorumWorld {
         self.event(to, RaftEvent::Request { token, request });
     }
 
-    /// Passes a response to the state machine. For bootstrap servers, whose id is unknown, the machine uses negative
-    /// ids, so the response is also passed under that id.
+    /// Passes a response to the Raft state machine. It may know the sender only as a bootstrap server with a negative id, so the
+    /// response is passed under that id too.
     fn answer(&mut self, from: NodeId, to: NodeId, correlation: u64, response: &QuorumResponse) {
         let mut others = self.voters.ids().into_iter().filter(|id| *id != to);
         let alias = others.position(|id| id == from).map(|at| NodeId(-(at as i32) - 2));

@@ -27,7 +27,7 @@ impl QuorumWorld {
                 self.node(id).disk.election = election;
             }
             RaftAction::AppendLeaderChange { base_offset, epoch, .. } => {
-                // No client writes this value.
+                // The `LeaderChange` record gets a value that no client writes.
                 let change = LogEntry { epoch, value: u64::MAX - u64::from(id.0.unsigned_abs()) };
                 self.node(id).disk.append(base_offset, &[change]);
                 self.sync_later(id);

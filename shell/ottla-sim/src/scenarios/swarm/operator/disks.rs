@@ -54,7 +54,7 @@ pub(super) fn partition_folders(
     Ok(found)
 }
 
-/// Makes the mistake in a partition's folder. Returns the values that it has removed from this disk.
+/// Applies an operator's mistake to a partition directory. Returns the values of the records that this has removed from the disk.
 pub(super) fn make_mistake(
     disk: &SimDisk,
     folder: &Path,

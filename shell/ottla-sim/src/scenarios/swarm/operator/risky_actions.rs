@@ -1,5 +1,5 @@
-//! Operator actions that risk acknowledged records. The operator notes the records that he destroys, and the period in which
-//! acknowledged records may end up in `-stray` folders.
+//! Operator actions that risk acknowledged records. The simulated operator notes which records he destroys, and in which period
+//! acknowledged records may end up in `-stray` folders instead of being served. The final checks excuse only these losses.
 
 use std::collections::BTreeSet;
 

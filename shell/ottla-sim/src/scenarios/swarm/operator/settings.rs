@@ -8,12 +8,13 @@ const RETENTION: &str = "log.retention.ms";
 const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";
-/// A further listener, which the dynamic setting does not have.
+/// The port of an extra listener, which is added to the node's configuration file but is missing from its dynamic `listeners`.
 const EXTRA_PORT: u16 = 9094;
 
 impl SwarmRun<'_> {
-    /// The cluster keeps records for ever, and the node's file says one millisecond. The file also gets a listener that
-    /// contradicts the node's dynamic `listeners`.
+    /// Sets a dynamic retention that keeps records for ever, and a retention of one millisecond in the node's configuration file.
+    /// The file also gets a listener that makes the node's dynamic `listeners` invalid. The node must still apply the dynamic
+    /// retention.
     pub(super) async fn misconfigure(&mut self, node: usize) -> Result<(), String> {
         let own = Resource::Broker(Some(node as i32 + 1));
         let listeners = self.cluster.setting(node, LISTENERS);

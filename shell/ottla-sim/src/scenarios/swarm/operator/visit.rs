@@ -46,14 +46,16 @@ impl SwarmRun<'_> {
             self.start_the_rest().await;
         }
         self.until_serves(node).await?;
-        // A `*` must not stay in the setting, because it would also give up a disk that later maintenance only unmounts.
+        // Reset `ottla.log.dirs.lost`. A `*` must not stay there, because it would also declare a disk as lost that later
+        // maintenance only unmounts.
         if self.focused.chance(50) || maintenance == Maintenance::ReplaceAll {
             self.cluster.edit(node, LOST, None);
         }
         Ok(())
     }
 
-    /// Asks a node to move all replicas of `STEADY` to their other directory, while it cannot fetch what they lack.
+    /// Asks a node to move each of its replicas of the topic `STEADY` to its other log directory. Other nodes are still down, so
+    /// the node moves the replicas before it can fetch the records that they lack.
     async fn move_between_directories(&self, node: usize) {
         let (env, address) = (&self.clients[0], self.cluster.addresses()[node]);
         let Ok(found) = directories::describe(env, address).await else { return };
@@ -123,15 +125,15 @@ impl SwarmRun<'_> {
         }
     }
 
-    /// Waits until the quorum has committed a record without the node. Otherwise some metadata records could be on a bare
-    /// majority that includes the node, and no quorum can keep those if the node loses its disk.
+    /// Waits until the quorum has committed a record without the node. Otherwise the node could be part of the bare majority that
+    /// has some committed metadata records, and erasing its disk could lose them in any correct quorum.
     async fn until_quorum_goes_on(&mut self, node: usize) -> Result<(), String> {
         self.until_seen_down(node).await?;
         let bytes = ((1 << 20) + self.sim.now().as_millis()).to_string();
         self.set(Resource::Topic(STEADY.into()), "max.message.bytes", Some(&bytes)).await
     }
 
-    /// Deletes a topic and creates it again, and takes a partition from the absent node and gives it back.
+    /// While the node is down, deletes and recreates a topic, and sometimes reassigns a partition away from the node and back.
     async fn change_topics(&mut self) -> Result<(), String> {
         for _ in 0..self.focused.below(3) {
             admin::recreate_once(&self.setup, &self.admin()).await;

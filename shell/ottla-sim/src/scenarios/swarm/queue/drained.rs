@@ -29,7 +29,7 @@ use super::{DEAD_LETTERS, DUE_HEADER, EXPIRY_HEADER, JOBS, WORKERS, invariants};
 struct ReadBackState {
     state_epoch: i32,
     start: i64,
-    /// First offset, last offset, state and delivery count.
+    /// The stored state batches, each with its first offset, last offset, delivery state and delivery count.
     ranges: Vec<(i64, i64, i8, i16)>,
     lag: Option<i64>,
 }
@@ -98,7 +98,7 @@ impl SwarmRun<'_> {
         }
     }
 
-    /// A new member must get all partitions, and finish all records.
+    /// Starts a new member of the share group, which must be assigned all partitions and must finish all remaining records.
     async fn drain(&mut self, caller: &mut RawClient<SimEnv>) -> Result<(), String> {
         let mut member = QueueMember::new(&self.clients[0], &self.setup, &mut self.focused);
         let (began, admin) = (self.sim.now(), self.admin());

@@ -37,7 +37,7 @@ pub(super) struct JobDelivery {
     pub(super) count: i16,
     pub(super) asked: MonoTime,
     pub(super) got: MonoTime,
-    /// The start of the value; `None` if the response lacked the record.
+    /// The record's name, which is its value without the padding. `None` if the response lacked the record.
     pub(super) name: Option<String>,
     pub(super) acks: Vec<SentAck>,
 }
@@ -67,7 +67,7 @@ pub(super) struct StoredJob {
     pub(super) due: Option<MonoTime>,
     /// The earliest time at which a broker may regard the record as expired.
     pub(super) expires: Option<MonoTime>,
-    /// The start of the value in the record's dead letter, if it has one.
+    /// The name of the record in the dead-letter topic that stands for this record, if there is one.
     pub(super) dead_letter: Option<String>,
 }
 

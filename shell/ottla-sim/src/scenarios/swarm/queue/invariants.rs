@@ -61,7 +61,7 @@ pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) 
     found
 }
 
-/// Brokers count whole milliseconds.
+/// The tolerance when times are compared, because brokers count whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(3);
 /// A request that got no response takes effect within this time, if at all: no fault lasts longer.
 const STRAY_MAX: Duration = Duration::from_secs(20);
@@ -133,7 +133,8 @@ impl QueueJudge<'_> {
         let mut until = delivery.asked + self.queue.lock();
         for ack in delivery.acks.iter().filter(|ack| ack.sent < before) {
             until = match ack.kind {
-                // A later response proves nothing: as in Kafka, any acknowledgement of a finished record succeeds.
+                // A renewal counts only if it was confirmed before `before`. A later confirmation proves nothing, because, as in
+                // Kafka, any acknowledgement of a finished record succeeds.
                 ShareAck::Renew if ack.confirmed().is_some_and(|at| at < before) => {
                     ack.sent + self.queue.lock()
                 }

@@ -17,7 +17,7 @@ pub(in super::super) struct QueueWork {
     pub(super) begins_at_latest: bool,
     /// The topic for dead letters is missing until the faults have ended.
     pub(super) has_late_dead_letters: bool,
-    /// Updates between two snapshots of the share coordinator.
+    /// The number of updates after which the share coordinator writes a snapshot record.
     pub(super) snapshot_updates: u64,
     /// This and the next fields configure Ottla's extensions of share groups. 0 turns an extension off.
     pub(super) backoff_ms: u64,
@@ -56,7 +56,7 @@ impl QueueWork {
         Duration::from_millis(self.lock_ms)
     }
 
-    /// The wait after a delivery with this count has failed.
+    /// The backoff before a record is delivered again, after the delivery with this delivery count has failed.
     pub(super) fn backoff(self, count: i16) -> Duration {
         Duration::from_millis((self.backoff_ms << (count - 1).clamp(0, 16)).min(BACKOFF_MS_MAX))
     }

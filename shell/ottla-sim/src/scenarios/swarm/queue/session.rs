@@ -116,7 +116,7 @@ impl<E: Env> QueueMember<E> {
     }
 }
 
-/// After a call has returned `None`, the session must be dropped.
+/// A worker's share session with one leader. After one of its calls has returned `None`, the session is broken and must be dropped.
 pub(super) struct WorkerSession<E: Env> {
     env: E,
     setup: Arc<SwarmSetup>,
@@ -135,7 +135,8 @@ pub(super) struct WorkerSession<E: Env> {
 type OpenAck = (JobPosition, usize);
 
 impl<E: Env> WorkerSession<E> {
-    /// Acknowledges records and asks for more. `shape` has the sizes, the wait and the mode.
+    /// Sends a ShareFetch that acknowledges records and asks for more. The size limits, the wait time and the acquire mode are
+    /// taken from `shape`.
     pub(super) async fn fetch(&mut self, shape: ShareFetchRequest, acks: &JobAcks) -> Option<()> {
         use share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
         let partitions = self.partitions.iter().map(|index| {
@@ -196,7 +197,8 @@ impl<E: Env> WorkerSession<E> {
         (!has_failed).then_some(())
     }
 
-    /// Acknowledges records. With `closes` the leader releases all others.
+    /// Acknowledges records. With `closes`, the request also closes the session, so that the leader releases all other acquired
+    /// records.
     pub(super) async fn acknowledge(&mut self, acks: &JobAcks, closes: bool) -> Option<()> {
         use share_acknowledge_request::{
             AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
@@ -323,7 +325,8 @@ impl<E: Env> WorkerSession<E> {
     }
 }
 
-/// The acknowledgements of a partition as ranges, each with one type or with one for each offset.
+/// The acknowledgements of a partition as ranges of consecutive offsets. Each range has a single acknowledge type, or one type for
+/// each offset.
 fn runs(acks: &JobAcks, partition: i32) -> Vec<(i64, i64, Vec<i8>)> {
     let acks = acks.iter().filter(|(place, _)| place.0 == partition);
     let acks = Vec::from_iter(acks.map(|(place, kind)| (place.1, *kind as i8)));

@@ -1,5 +1,7 @@
 //! Checks of tiered storage after the last fault: local retention deletes local records, unneeded objects are deleted, and the
 //! searches by timestamp were right.
+//!
+//! `STEADY` is the main topic of the simulated cluster. It exists for the whole run, and no client deletes its records.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,8 +19,8 @@ use super::tier_reader::{EARLIEST, EARLIEST_LOCAL, LATEST, list_offset};
 const WARM_UP_MAX: Duration = Duration::from_secs(6);
 
 impl SwarmRun<'_> {
-    /// Waits, so that there are records in the tier when the faults begin. In runs without frequent flushes, the faults begin
-    /// before the first upload.
+    /// Waits until there are records in the tier, so that the faults can hit them. Runs without frequent flushes do not wait, so
+    /// their faults begin before the first upload.
     pub(in super::super) async fn warm_up_tier(&self) {
         if self.setup.choice.tier.is_none_or(|tier| tier.scrub_interval.is_none()) {
             return;
@@ -132,7 +134,8 @@ impl SwarmRun<'_> {
 
     /// The bucket must keep no object below the log start offset.
     fn check_objects_deleted(&self, served: &[ServedLog]) -> Result<(), String> {
-        // After a loss, the bucket may keep the only copy of records that the log has given up.
+        // Skip runs in which records were lost, because the bucket may then keep the only copy of records that the log no longer
+        // serves.
         let is_exact = |log: &&ServedLog| &*log.partition.topic != SHORT && self.losses.is_none();
         for ServedLog { partition, id, kept, .. } in served.iter().filter(is_exact) {
             for (index, object, _) in self.objects_of(*id) {

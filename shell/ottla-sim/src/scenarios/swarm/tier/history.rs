@@ -20,15 +20,15 @@ pub(in super::super) struct TierHistory {
 /// Counts how much the runs have used tiered storage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TierCounts {
-    /// Offsets that leaders had only in the tier at the end, and served from there.
+    /// The number of offsets that leaders had only in the tier at the end of a run, and served from there.
     pub evicted: i64,
     /// Records that a client read from the tier before the end.
     pub read: usize,
-    /// Searches by time that ended in the tier.
+    /// The number of ListOffsets requests by timestamp whose result was a record in the tier.
     pub found: usize,
 }
 
-/// An answered search by time in `STEADY`.
+/// A ListOffsets request by timestamp on the topic `STEADY`, with its result.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TimeSearch {
     pub(super) partition: i32,

@@ -22,7 +22,7 @@ pub(in super::super) struct ServedLog {
     pub(super) id: Uuid,
     pub(super) replicas: Vec<i32>,
     pub(super) batches: BatchHashes,
-    /// The offsets that no retention can have deleted since.
+    /// The range of offsets that retention cannot have deleted since the partition was read.
     pub(super) kept: Range<i64>,
 }
 
@@ -89,7 +89,8 @@ impl SwarmRun<'_> {
         Ok(())
     }
 
-    /// Whether the operator has destroyed records. The gap comes after the tiered records, and so lies within the log.
+    /// Whether the operator has destroyed records. With tiered storage the missing offsets come after the tiered records, so they
+    /// are a gap in the middle of the log and not at its start.
     pub(in super::super) fn has_destroyed(&self) -> bool {
         self.losses.as_ref().is_some_and(|losses| !losses.destroyed.is_empty())
     }

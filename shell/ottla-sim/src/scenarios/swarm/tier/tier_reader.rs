@@ -1,5 +1,7 @@
 //! A client that reads old records of `STEADY` from any replica, and searches them by timestamp. Nobody deletes records of that
 //! topic, so its log start offset must not change, and none of its offsets may be out of range.
+//!
+//! `STEADY` is the main topic of the simulated cluster. It exists for the whole run, and no client deletes its records.
 
 use std::sync::Arc;
 

@@ -49,7 +49,7 @@ pub(super) async fn recreate(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Ra
     }
 }
 
-/// Deletes `FLEETING` and creates it again. Retries each step until its outcome is known.
+/// Deletes the topic `FLEETING` and creates it again. Retries each step until its outcome is known.
 ///
 /// A request whose response was lost may take effect much later. So a deletion names the topic's id, and cannot hit a
 /// successor. A late creation can only succeed between the two steps, where it does the work of the second.

@@ -42,7 +42,7 @@ impl<E: Env> RawClient<E> {
         Self { env: env.clone(), nodes: setup.nodes.clone(), open: BTreeMap::new(), random }
     }
 
-    /// Sends a request once. After `None` it may or may not arrive.
+    /// Sends a request once. `None` means that there was no response, so the request may or may not take effect.
     pub(in super::super) async fn call<R: Request + Sync>(
         &mut self,
         node: i32,
@@ -74,7 +74,7 @@ impl<E: Env> RawClient<E> {
         1 + self.random.index(self.nodes.len()) as i32
     }
 
-    /// The node that coordinates a group or a transactional id, as any node says.
+    /// Asks a random node which node coordinates a group or a transactional id.
     pub(in super::super) async fn coordinator(
         &mut self,
         kind: CoordinatorType,
@@ -96,7 +96,7 @@ impl<E: Env> RawClient<E> {
         (found.error_code == 0).then_some(found.node_id)
     }
 
-    /// The topic's id and the leaders of its partitions, as any node says.
+    /// Asks a random node for the topic's id and the leaders of its partitions.
     pub(in super::super) async fn topic(&mut self, name: &str) -> Option<(Uuid, Vec<i32>)> {
         let node = self.any_node();
         self.topic_at(node, name).await

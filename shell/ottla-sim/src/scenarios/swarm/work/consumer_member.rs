@@ -1,7 +1,9 @@
-//! A member of a consumer group of KIP-848: it reports its partitions with heartbeats, gives up what others are to get, commits
-//! offsets in its own epoch, and leaves, dies or comes back.
+//! A simulated member of a consumer group of KIP-848. It reports its partitions in heartbeats, revokes those that the coordinator
+//! assigns to other members, commits offsets with its member epoch, and leaves, dies or rejoins.
 //!
 //! It reads no records. Its offsets grow by random steps, so that each commit can be recognized.
+//!
+//! `STEADY` is the main topic of the simulated cluster. It exists for the whole run, and no client deletes its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +32,7 @@ const REBALANCE_MS: i32 = 8_000;
 const HEARTBEAT_NEWEST: i16 = 1;
 /// The newest version that names topics by name.
 const OFFSET_COMMIT_NEWEST: i16 = 9;
-/// Epochs of a heartbeat with which a member leaves, or a static one goes away for a while.
+/// The member epoch with which a heartbeat leaves the group. With the next constant, a static member leaves only temporarily.
 const LEAVES: i32 = -1;
 const GOES_AWAY: i32 = -2;
 
@@ -159,7 +161,7 @@ impl<E: Env> HeartbeatClient<E> {
         self.caller.call(node, request, HEARTBEAT_NEWEST).await
     }
 
-    /// Gives everything up and joins again.
+    /// Gives up all partitions, and makes the member rejoin the group.
     pub(in super::super) fn start_over(&mut self) {
         (self.epoch, self.is_full) = (0, true);
         self.owned.clear();
@@ -224,7 +226,7 @@ impl<E: Env> HeartbeatSession<E> {
     async fn reconcile(&mut self) {
         if !self.member.owned.is_subset(&self.member.target) {
             if self.random.chance(40) {
-                // The application is still busy with its records.
+                // Sometimes delay the reconciliation, as an application does that is still processing its records.
                 return;
             }
             self.commit().await;

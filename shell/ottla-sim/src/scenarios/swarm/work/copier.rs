@@ -141,7 +141,8 @@ impl<E: Env> CopySession<E> {
         let mut by_partition: BTreeMap<i32, Vec<String>> = BTreeMap::new();
         for record in records {
             let value = record.value.unwrap_or_default();
-            // A plain producer may have written the original twice. Each copy has a name of its own.
+            // A producer without idempotence may have written the input record twice. So each copy gets a unique name that includes
+            // the input offset.
             let copy = format!("{txn}.{}{COPY_SIGN}{}", record.offset, name_of(&value));
             by_partition.entry(record.partition).or_default().push(copy);
             let partition = TopicPartition::new(record.topic, record.partition);

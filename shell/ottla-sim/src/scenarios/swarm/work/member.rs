@@ -26,7 +26,7 @@ struct MemberSession<E: Env> {
     /// Instance id of a static member, which keeps its partitions even with a new member id.
     instance: Option<String>,
     consumer: Consumer<E>,
-    /// Member id, generation and partitions that were last noted.
+    /// The member id, the generation and the partitions that were last written to the history.
     noted: (String, i32, BTreeSet<TopicPartition>),
     /// Next offset to commit, for partitions with uncommitted records.
     read: BTreeMap<TopicPartition, i64>,

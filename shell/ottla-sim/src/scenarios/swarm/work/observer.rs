@@ -21,7 +21,7 @@ const PAUSE_MS: u64 = 1_000;
 /// Limit for one node, which may be unreachable.
 const TIME_LIMIT: Duration = Duration::from_millis(800);
 
-/// Leaders that were reported so far.
+/// The partition leaders that the nodes have reported so far.
 #[derive(Default)]
 pub(in super::super) struct ObservedLogs {
     logs: BTreeMap<(Uuid, i32), LogId>,

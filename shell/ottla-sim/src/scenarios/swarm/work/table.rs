@@ -84,8 +84,8 @@ pub(super) async fn transact(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Ra
     }
 }
 
-/// Some records, as the checker knows them and as they are sent. Keys fall out of use as the rounds go on, so that no
-/// later value hides a loss.
+/// Generates a few random records, each in the form for the checker and in the form that is sent. The range of keys moves on with
+/// each round, so that a lost value is not hidden by a later value of the same key.
 fn draw(setup: &SwarmSetup, random: &mut Random, round: u64) -> Vec<(KeyedValue, KeyAndValue)> {
     let count = random.between(1, RECORDS_MAX);
     let one = |_| {

@@ -28,7 +28,7 @@ use super::caller::{CoordinatorType, RawClient};
 
 /// Limit for the leader to collect acknowledgements, in milliseconds.
 const ACKS_MS: i32 = 3_000;
-/// The feature that decides on the protocol, and its level from which on the newer one is in use.
+/// The feature that selects the transaction protocol. The next constant is the level from which on the protocol of KIP-890 is used.
 const FEATURE: &str = "transaction.version";
 const NEWER_LEVEL: i16 = 2;
 

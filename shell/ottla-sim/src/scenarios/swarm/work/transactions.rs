@@ -62,7 +62,7 @@ pub(super) async fn run(
 }
 
 impl<E: Env> TransactionSession<E> {
-    /// Returns the number of records.
+    /// Runs the transactions of one producer session, and returns the number of records that it has sent.
     async fn run(mut self) -> u64 {
         self.setup.recorder.note(self.env.now(), &self.who, What::Idempotent);
         for number in 0..self.random.between(1, TRANSACTIONS_MAX) {
