@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { client } from '../frame/client.js'
+import { client, withAdmin } from '../frame/client.js'
 import { groupBy, openSender } from '../frame/sender.js'
 import { settings } from '../frame/settings.js'
 import { fleet } from '../sensors/generator.js'
@@ -18,6 +18,14 @@ appTest('sensors', 'after a cut each reading is there once and in order, and no 
     return send(records)
   }
   await send([{ topic: readings.name, key: 'truck-01', value: '{"celsius":' }])
+  const replicasOf = async name => {
+    const { topics } = await withAdmin(rig.kafka, admin => admin.fetchTopicMetadata()).catch(() => ({ topics: [] }))
+    return topics.find(topic => topic.name === name)?.partitions[0].replicas.length
+  }
+  assert.equal(
+    await until('the pager has its dead letters', () => replicasOf(`dlq.${alerts.name}`)),
+    await until('the alerts are described', () => replicasOf(alerts.name)),
+  )
   await rig.underFaults(['alerts'], () => measure(150))
   const doomed = rig.processes.get('mirror')
   await measure(150)

@@ -168,6 +168,7 @@ pub(super) async fn set_dead_letters(
         named.map(Str::copy_from).or(known).unwrap_or_else(|| Str::from(format!("dlq.{source}")));
     check_prefix(admin, &topic).await?;
     let pair = |key: &'static str, value: &str| (Str::from_static(key), Str::copy_from(value));
+    let replication_factor = replication_factor(admin, source).await?;
     let source = admin.describe_configs(&Resource::Topic(source.clone())).await?;
     let bytes =
         number_in::<i32>(&source, MESSAGE_BYTES_KEY).map(|bytes| bytes.saturating_add(HEADER_ROOM));
@@ -176,7 +177,10 @@ pub(super) async fn set_dead_letters(
     let mut configs = vec![pair(TAKES_DEAD_LETTERS_KEY, "true"), pair("cleanup.policy", "delete")];
     configs.extend(bytes.map(|bytes| pair(MESSAGE_BYTES_KEY, &bytes.to_string())));
     let set = |(key, value)| ConfigChange::Set(key, value);
-    match admin.create_topic(&NewTopic { configs, ..NewTopic::new(&topic) }, false).await {
+    match admin
+        .create_topic(&NewTopic { configs, replication_factor, ..NewTopic::new(&topic) }, false)
+        .await
+    {
         Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
             let change = set(pair(TAKES_DEAD_LETTERS_KEY, "true"));
             let resource = Resource::Topic(topic.clone());
@@ -232,6 +236,15 @@ async fn check_prefix(admin: &Admin<OsEnv>, topic: &str) -> CommandResult<()> {
         ))),
         _ => Ok(()),
     }
+}
+
+/// Dead letters get as many replicas as their source. With the brokers' default of one, the loss of a broker would lose them, and
+/// clients that ask for all topics would fail. `None` leaves the number to the brokers.
+async fn replication_factor(admin: &Admin<OsEnv>, source: &Str) -> CommandResult<Option<i16>> {
+    let cluster = admin.client().topics(std::slice::from_ref(source), false).await?;
+    let partitions = cluster.topic(source).into_iter().flat_map(|topic| &topic.partitions);
+    let replicas = partitions.map(|partition| partition.replicas.len()).min();
+    Ok(replicas.and_then(|count| i16::try_from(count).ok()).filter(|count| *count > 1))
 }
 
 fn value_in<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a Str> {
