@@ -119,7 +119,8 @@ fn disturb(
     }
     // A control run (deliberate data loss) destroys topics too, so it does not create and delete any.
     let churn = options.churns().then(|| Churn::start(cluster.addresses(), options.run.seed));
-    let (can_cut, has_power) = (cluster.network.can_be_cut(), !cluster.disks.is_empty());
+    let can_cut = cluster.network.can_be_cut();
+    let has_power = !cluster.disks.is_empty();
     let mut acts = options.acts.clone();
     acts.retain(|disturbance| {
         (can_cut || !disturbance.is_of_network()) && (has_power || !disturbance.is_of_power())
@@ -178,7 +179,8 @@ fn one_round(
             round.disturbance
         ));
     }
-    let (alive, held) = (round.alive.as_millis(), round.held.as_millis());
+    let alive = round.alive.as_millis();
+    let held = round.held.as_millis();
     let flowed = healed.elapsed().as_millis();
     let name = round.disturbance.name();
     Ok(format!(

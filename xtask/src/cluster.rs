@@ -61,8 +61,8 @@ impl TestCluster {
         let voter =
             |node: &ClusterNode| format!("{}@{}", node.id, self.network.controller(node.id));
         let voters: Vec<String> = controllers.map(voter).collect();
-        let (client, controller) =
-            (self.network.address(node.id), self.network.controller(node.id));
+        let client = self.network.address(node.id);
+        let controller = self.network.controller(node.id);
         let (roles, listeners) = match (node.node_spec.is_broker, node.node_spec.is_controller) {
             (true, true) => {
                 ("broker,controller", format!("PLAINTEXT://{client},CONTROLLER://{controller}"))
@@ -75,7 +75,9 @@ impl TestCluster {
         let in_sync = brokers.min(2).to_string();
         let data: Vec<String> =
             node.data().iter().map(|directory| directory.display().to_string()).collect();
-        let (id, voters, data) = (node.id.to_string(), voters.join(","), data.join(","));
+        let id = node.id.to_string();
+        let voters = voters.join(",");
+        let data = data.join(",");
         let mut settings = vec![
             ("node.id", id.as_str()),
             ("process.roles", roles),
@@ -201,7 +203,8 @@ impl TestCluster {
             if behind.is_empty() {
                 return Ok(());
             }
-            let (count, first) = (behind.len(), behind[..behind.len().min(5)].join("; "));
+            let count = behind.len();
+            let first = behind[..behind.len().min(5)].join("; ");
             Err(format!(
                 "{count} partitions are not in sync {limit:?} after the disturbance: {first}"
             ))

@@ -32,7 +32,8 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     if args.iter().any(|word| word != "--short") {
         return Err(USAGE.to_string());
     }
-    let (libraries, mut compiled) = (libraries()?, BTreeSet::new());
+    let libraries = libraries()?;
+    let mut compiled = BTreeSet::new();
     for release in given.as_deref().map_or(released::versions(), |one| vec![one]) {
         let files = harness::target().join("compatible").join(release);
         released::unpack(release, &files)?;

@@ -107,7 +107,8 @@ pub(crate) fn client_named(name: &str) -> Result<&'static ConformanceClient, Str
 
 impl ConformanceTarget {
     fn of(address: &str, data: &Path) -> ConformanceTarget {
-        let (bootstrap, data) = (address.to_string(), data.to_path_buf());
+        let bootstrap = address.to_string();
+        let data = data.to_path_buf();
         ConformanceTarget { bootstrap, data, nodes: 1, restarting: false }
     }
 }
@@ -148,7 +149,8 @@ fn run_clients(
     options: &ConformanceOptions,
 ) -> Vec<ClientResult> {
     let mut rows = Vec::new();
-    let (mut sharing, mut apart) = (Vec::new(), Vec::new());
+    let mut sharing = Vec::new();
+    let mut apart = Vec::new();
     // Clients share installations, so install them first, one after the other.
     for &client in clients {
         match client.install() {

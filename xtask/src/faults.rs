@@ -108,10 +108,12 @@ pub(crate) fn run(options: &FaultOptions) -> Result<(), String> {
 fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String> {
     let start = Instant::now();
     let mut tallies: BTreeMap<String, FaultTally> = BTreeMap::new();
-    let (mut rounds, mut broken) = (0, 0);
+    let mut rounds = 0;
+    let mut broken = 0;
     let mut plans = Vec::new();
     for life in options.life.map_or(vec![NodeRun::First, NodeRun::Second], |life| vec![life]) {
-        let (name, clean) = (life.name(), world.run_round(life, None)?);
+        let name = life.name();
+        let clean = world.run_round(life, None)?;
         if !clean.broken.is_empty() || clean.outcome != RunOutcome::Served {
             let broken = clean.broken;
             return Err(format!("the {name} life fails without an injected error: {broken:?}"));
@@ -121,7 +123,8 @@ fn campaign(options: &FaultOptions, world: &FaultWorld) -> Result<usize, String>
             continue;
         }
         let faults = faults(options, &clean.seen.calls);
-        let (calls, chosen) = (clean.seen.calls.len(), faults.len());
+        let calls = clean.seen.calls.len();
+        let chosen = faults.len();
         println!("{name} life: {calls} calls on its data, {chosen} of them will fail in turn");
         plans.push(faults.into_iter().map(move |fault| (life, fault)));
     }
@@ -157,7 +160,8 @@ fn list(life: NodeRun, calls: &[CallKind]) {
 
 /// The faults for one run of the node, each for one call.
 fn faults(options: &FaultOptions, calls: &[CallKind]) -> Vec<CallFault> {
-    let (only, every) = (options.only.as_deref().map(CallKind::parse), options.every.max(1));
+    let only = options.only.as_deref().map(CallKind::parse);
+    let every = options.every.max(1);
     let mut found = Vec::new();
     for (index, seen) in calls.iter().enumerate() {
         let kind = only.as_ref().unwrap_or(seen);

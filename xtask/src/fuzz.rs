@@ -141,7 +141,8 @@ fn build(options: &FuzzOptions) -> Result<PathBuf, String> {
 
 fn fuzz(target: &str, folder: &Path, options: &FuzzOptions) -> Result<TargetResult, String> {
     let place = |name: &str| files::folder(fuzz_dir().join(name).join(target));
-    let (corpus, artifacts) = (place("corpus")?, place("artifacts")?);
+    let corpus = place("corpus")?;
+    let artifacts = place("artifacts")?;
     let mut command = Command::new(folder.join(target));
     command
         .arg(format!("-runs={}", options.executions))

@@ -51,7 +51,8 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     }
     let mut found = Vec::new();
     for path in wanted {
-        let (once, twice) = (count(&program, &path, COUNT)?, count(&program, &path, 2 * COUNT)?);
+        let once = count(&program, &path, COUNT)?;
+        let twice = count(&program, &path, 2 * COUNT)?;
         found.push(Figure { path, instructions: twice.saturating_sub(once) / COUNT });
     }
     let file = source::root().join(FIGURES);

@@ -94,7 +94,8 @@ pub(crate) fn run(options: MigrationOptions) -> Result<(), String> {
         false,
     )?;
     let libs = kafka::jars(&options.kafka)?;
-    let (is_adopted, save) = (options.first == "kafka", options.save);
+    let is_adopted = options.first == "kafka";
+    let save = options.save;
     let outcome = Migration { cluster, binary, libs, is_adopted, save }.play(&folder, &steps);
     outcome.map_err(|error| {
         format!("migration: {error}\nlogs and data are in {}", folder.display())

@@ -171,7 +171,8 @@ fn listen(
         let terminal = std::io::stderr().is_terminal();
         if terminal || last_progress.elapsed() > PROGRESS {
             last_progress = Instant::now();
-            let (end, found) = (if terminal { '\r' } else { '\n' }, tally.findings.len());
+            let end = if terminal { '\r' } else { '\n' };
+            let found = tally.findings.len();
             let hours = tally.sim_ms as f64 / 3.6e6;
             eprint!("{name}: {} seeds, {hours:.1} hours, {found} findings{end}", tally.seeds);
             let _ = std::io::stderr().flush();
@@ -185,9 +186,15 @@ impl ScenarioTally {
     fn add_row(&mut self, row: &str) -> Option<u64> {
         let mut fields = row.split('\t');
         let mut number = || fields.next()?.parse::<u64>().ok();
-        let (seed, sim_ms, steps) = (number()?, number()?, number()?);
-        let (acknowledged, _read, cuts, _kills) = (number()?, number()?, number()?, number()?);
-        let (_trace, found) = (fields.next()?, fields.next()?);
+        let seed = number()?;
+        let sim_ms = number()?;
+        let steps = number()?;
+        let acknowledged = number()?;
+        let _read = number()?;
+        let cuts = number()?;
+        let _kills = number()?;
+        let _trace = fields.next()?;
+        let found = fields.next()?;
         self.seeds += 1;
         self.sim_ms += sim_ms;
         self.steps += steps;

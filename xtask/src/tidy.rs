@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: checks rules of this repository that no compiler checks. Writes nothing.
 
 mod docs;
+mod bindings;
 mod floors;
 mod names;
 mod order;
@@ -23,6 +24,7 @@ pub(crate) fn run() -> Result<(), String> {
     faults.extend(names::check(&rust));
     faults.extend(words::check(&rust));
     faults.extend(prose::check(&rust));
+    faults.extend(bindings::check(&rust));
     faults.extend(plants::check(&rust)?);
     faults.extend(docs::check()?);
     if let Err(message) = codegen::run(true) {

@@ -198,7 +198,8 @@ fn description(round: &TortureRound, started: Duration) -> String {
         (None, Some(_)) => "killed, killed again",
         (None, None) => "killed",
     };
-    let (lived, served) = (round.alive.as_millis(), started.as_millis());
+    let lived = round.alive.as_millis();
+    let served = started.as_millis();
     format!("ran {lived:>5} ms   served again after {served:>4} ms   {kind}")
 }
 

@@ -139,7 +139,8 @@ fn again_with(
     before: Option<&[u8]>,
 ) {
     let sim = Sim::new(SEED);
-    let (broker, client) = (sim.node("broker"), sim.node("client"));
+    let broker = sim.node("broker");
+    let client = sim.node("client");
     sim.block_on(async {
         let address = SocketAddr::new(broker.ip(), PORT);
         let layers = layers(partitions, settings);

@@ -157,7 +157,8 @@ impl TopicReader {
     fn take(&mut self, body: Bytes) -> BenchResult<(u64, u64)> {
         let answer = wire::decode::<FetchRequest>(body, FETCH_VERSION)?;
         topic::check(answer.error_code, "Fetch")?;
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         for partition in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
             topic::check(partition.error_code, "Fetch")?;
             let data = partition.records.unwrap_or_default();

@@ -120,7 +120,8 @@ fn run_produce(flags: &ProduceFlags) -> BenchResult<()> {
         course.warm_up(),
         course.length(),
     )?;
-    let (measured, verified) = (&produced.measured, Some(&produced.verified));
+    let measured = &produced.measured;
+    let verified = Some(&produced.verified);
     let rows = report::rows(measured, verified);
     report::show(course.output, &rows, &report::document(measured, verified));
     Ok(())

@@ -212,7 +212,8 @@ impl ProduceSender {
 /// Prepares the requests of one connection. There are enough that none is reused before its response has arrived, and that they
 /// reach every partition.
 fn prepare(load: &LoadFlags, connection: usize) -> BenchResult<Vec<Prepared>> {
-    let (partitions, each) = (load.topic_partitions(), load.partitions_per_request);
+    let partitions = load.topic_partitions();
+    let each = load.partitions_per_request;
     let shape = load.shape();
     let rounds = (partitions as usize).div_ceil(each as usize);
     let length = (load.in_flight + 1).next_multiple_of(rounds);

@@ -210,7 +210,8 @@ impl ScriptFile {
     }
 
     fn steps_to(&self, state: &str, forms: &ScriptForms) -> Result<Vec<ScriptStep>, String> {
-        let (mut name, mut steps) = (state, Vec::new());
+        let mut name = state;
+        let mut steps = Vec::new();
         for _ in 0..=self.states.len() {
             let one = self.states.get(name).ok_or_else(|| format!("unknown state {name}"))?;
             let own = parse_steps(one.steps.clone(), forms)?;

@@ -117,7 +117,8 @@ impl TopicChain {
 
     /// Finishes an open pack and appends it to the chain. Returns the pack's number and its bytes.
     pub fn seal(&mut self, pack: OpenPack, now_ms: i64) -> (u64, Bytes) {
-        let ((bytes, print), number) = (pack.seal(self.id, self.tip, now_ms), self.next_pack);
+        let (bytes, print) = pack.seal(self.id, self.tip, now_ms);
+        let number = self.next_pack;
         self.add_pack(number, print, bytes.len() as u64);
         (number, bytes)
     }
@@ -219,7 +220,8 @@ impl TopicChain {
     /// topic never shrinks the packs.
     pub fn is_outworn(&self, is_compacted: bool, now_ms: i64) -> bool {
         let sum = |of: fn(&PartitionChain) -> i64| self.partitions.iter().map(of).sum::<i64>();
-        let (dead, live) = (sum(|one| one.start - one.stored_from), sum(|one| one.end - one.start));
+        let dead = sum(|one| one.start - one.stored_from);
+        let live = sum(|one| one.end - one.start);
         let age_ms = now_ms.saturating_sub(self.based_ms);
         !self.packs.is_empty()
             && (is_compacted && self.has_grown && age_ms >= 7 * DAY_MS
@@ -272,7 +274,9 @@ impl PartitionChain {
     ) -> Result<Option<FreshBatches>, ChainBreak> {
         let offsets = self.end..self.end;
         let mut span = PackSpan { partition, offsets, last: None, has_transactions: false };
-        let (mut taken, mut max_timestamp, mut has_holes) = (0..0, -1, false);
+        let mut taken = 0..0;
+        let mut max_timestamp = -1;
+        let mut has_holes = false;
         for batch in batches(answer) {
             let (header, batch) = match batch {
                 Ok(batch) => batch,

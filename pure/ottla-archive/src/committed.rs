@@ -54,7 +54,8 @@ impl TransactionOutcomes {
         (header, batch): (&BatchHeader, &Bytes),
         start: i64,
     ) -> Result<Vec<Record>, BatchError> {
-        let (producer, offset) = (header.producer_id, header.base_offset);
+        let producer = header.producer_id;
+        let offset = header.base_offset;
         let is_void = || {
             let last = self.aborted.range(..=(producer, offset, i64::MAX)).next_back();
             last.is_some_and(|(id, _, marker)| *id == producer && offset < *marker)

@@ -39,7 +39,8 @@ impl<'a> RestoredLayout<'a> {
     pub fn new(point: &'a BackupPoint, brokers: &BTreeSet<i32>) -> RestoredLayout<'a> {
         let partitions = point.topics.iter().flat_map(|topic| &topic.partitions);
         let former: BTreeSet<i32> = partitions.flat_map(|one| &one.replicas).copied().collect();
-        let (ring, mut turn) = (Vec::from_iter(brokers.iter().copied()), 0);
+        let ring = Vec::from_iter(brokers.iter().copied());
+        let mut turn = 0;
         let mut place = |old: &[i32]| {
             if former == *brokers {
                 return old.to_vec();
@@ -137,7 +138,8 @@ impl<'a> RestoredLayout<'a> {
     /// A partition gets its leader once its brokers have registered, as after a recovery of the quorum (ADR 27).
     fn add_topics(&self, records: &mut Vec<MetadataRecord>, has_directories: bool) {
         for (topic, replicas) in self.point.topics.iter().zip(&self.replicas) {
-            let (name, topic_id) = (topic.name.clone(), topic.id);
+            let name = topic.name.clone();
+            let topic_id = topic.id;
             records.push(TopicRecord { name, topic_id, ..Default::default() }.into());
             for ((partition_id, chain), replicas) in (0..).zip(&topic.partitions).zip(replicas) {
                 let directories = replicas.iter().filter(|_| has_directories);

@@ -58,7 +58,9 @@ impl OpenPack {
     }
 
     pub fn push(&mut self, span: PackSpan, max_timestamp: i64, batches: &[u8]) {
-        let (len, crc, first_offset) = (batches.len() as u32, crc32c(batches), span.offsets.start);
+        let len = batches.len() as u32;
+        let crc = crc32c(batches);
+        let first_offset = span.offsets.start;
         self.chunks.push(ChunkEntry { len, crc, first_batch: 0, first_offset, max_timestamp });
         self.spans.push(span);
         // Reserve room for the footer too, so that appending it does not double a full buffer.
@@ -134,7 +136,9 @@ impl PackIndex {
     fn with_footer(tail: &Bytes) -> Readable<(PackIndex, ChunkFooter)> {
         let (footer, print) = ChunkFooter::decode(tail)?;
         let mut notes = FieldReader(footer.notes.clone());
-        let (topic_id, follows, written_ms) = (notes.id()?, notes.optional()?, notes.number()?);
+        let topic_id = notes.id()?;
+        let follows = notes.optional()?;
+        let written_ms = notes.number()?;
         let span = |chunk: &ChunkEntry| {
             Ok(PackSpan {
                 partition: notes.number()?,

@@ -171,7 +171,8 @@ impl BackupPoint {
     pub fn decode(bytes: &Bytes) -> Result<BackupPoint, ArchiveDamage> {
         let head = PointHead::decode(bytes)?;
         let mut input = FieldReader::checked(bytes.clone())?;
-        let (_format, _head) = (input.take(FORMAT.len())?, input.bytes()?);
+        let _format = input.take(FORMAT.len())?;
+        let _head = input.bytes()?;
         let mut body = FieldReader(decompress(Compression::Zstd, &input.bytes()?, BODY_BYTES_MAX)?);
         let topics = body.list(read_topic)?;
         let settings = body.list(|input| record(input.bytes()?))?;
@@ -287,7 +288,8 @@ impl PointHead {
 /// # Errors
 /// If a record is damaged or unknown.
 pub fn settings_in(answer: Bytes) -> Result<Vec<MetadataRecord>, ArchiveDamage> {
-    let (mut input, mut records) = (FieldReader(answer), Vec::new());
+    let mut input = FieldReader(answer);
+    let mut records = Vec::new();
     while !input.0.is_empty() {
         let len = bytes::Buf::get_u32(&mut input.take(4)?);
         records.push(record(input.take(len as usize)?)?);

@@ -46,7 +46,8 @@ impl SegmentPlan {
     /// # Errors
     /// If they cannot be read.
     pub fn place(&mut self, chunk: &Bytes, start: i64) -> Result<Vec<SegmentWrite>, ArchiveDamage> {
-        let (mut writes, mut end) = (Vec::<SegmentWrite>::new(), 0);
+        let mut writes = Vec::<SegmentWrite>::new();
+        let mut end = 0;
         for batch in batches(chunk) {
             let (header, batch) = batch?;
             end += batch.len();

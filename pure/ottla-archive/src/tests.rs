@@ -36,7 +36,8 @@ fn empty_chain() -> TopicChain {
 
 /// Copies the next batch of a partition into a pack of its own.
 fn grow(chain: &mut TopicChain, partition: usize) -> Bytes {
-    let (own, mut pack) = (&chain.partitions[partition], OpenPack::default());
+    let own = &chain.partitions[partition];
+    let mut pack = OpenPack::default();
     let fresh = own.sift(partition, &batch(own.end, "a"), i64::MAX).unwrap().unwrap();
     chain.extend(&fresh.span);
     pack.push(fresh.span, fresh.max_timestamp, &fresh.bytes);
@@ -179,7 +180,8 @@ fn an_answer_continues_the_copy_only_with_the_same_last_batch() {
         let fresh = chain.partitions[0].sift(0, &parts.concat().into(), goal)?;
         Ok(fresh.map(|fresh| (fresh.span.offsets, fresh.bytes, fresh.has_holes)))
     };
-    let (old, next) = (batch(0, "a"), batch(2, "b"));
+    let old = batch(0, "a");
+    let next = batch(2, "b");
     assert_eq!(
         sift(&[old.clone(), next.clone(), batch(4, "c")], 4),
         Ok(Some((2..4, next.clone(), false)))
@@ -227,7 +229,8 @@ fn a_chain_is_replaced_once_it_holds_much_that_is_gone() {
 fn a_sweep_keeps_the_packs_of_new_topics_and_all_other_objects() {
     let (mut oldest, _) = sample();
     oldest.topics[0].packs = vec![5..6, 8..9];
-    let (now_ms, other) = (oldest.head.time_ms, Uuid::from_u128(8));
+    let now_ms = oldest.head.time_ms;
+    let other = Uuid::from_u128(8);
     for (name, age_ms, is_unused) in [
         (names::pack(ID, 4), 0, true),
         (names::pack(ID, 5), 9 * DAY_MS, false),
@@ -256,7 +259,10 @@ fn a_cut_is_quiet_only_without_a_commit_or_a_hole_since_the_mark() {
         builder.push(0, Some(&key), Some(&value), &[]);
         builder.build()
     };
-    let (ongoing, prepare_commit, prepare_abort, complete_commit) = (1, 2, 3, 4);
+    let ongoing = 1;
+    let prepare_commit = 2;
+    let prepare_abort = 3;
+    let complete_commit = 4;
     let mut log = DecisionLog::at(0);
     for (offset, status) in (0..).zip([ongoing, prepare_abort, prepare_commit, complete_commit]) {
         log.read(&state(offset, status)).unwrap();
@@ -271,7 +277,8 @@ fn a_cut_is_quiet_only_without_a_commit_or_a_hole_since_the_mark() {
 
 #[test]
 fn segments_keep_relative_offsets_small_and_name_an_end_without_records() {
-    let (far, mut plan) = (1 << 40, SegmentPlan::default());
+    let far = 1 << 40;
+    let mut plan = SegmentPlan::default();
     let chunk = [batch(0, "a"), batch(2, "b"), batch(6, "c"), batch(far, "d")].concat().into();
     let writes = plan.place(&chunk, 3).unwrap();
     let shape =

@@ -95,7 +95,8 @@ impl ByteSearch<'_, '_> {
     /// mean or have no useful step. Returns whether another sweep may help: this one has taken a step, and `EFFORT_MAX` is not
     /// reached.
     fn sweep(&mut self, limit: i64) -> bool {
-        let (mut open, mut has_helped) = (self.model.takers.clone(), false);
+        let mut open = self.model.takers.clone();
+        let mut has_helped = false;
         self.exhausted.clear();
         while self.effort < EFFORT_MAX {
             let worst = open.iter().copied().max_by_key(|node| self.off(*node).abs());
@@ -116,7 +117,8 @@ impl ByteSearch<'_, '_> {
     /// Finds a step between the broker `worst` and another broker, starting with the broker whose weight differs most from it. The
     /// step may add a copy only if `worst` is outside the tolerance band.
     fn best_for(&mut self, worst: usize) -> Option<ByteStep> {
-        let (off, mut best) = (self.off(worst), None);
+        let off = self.off(worst);
+        let mut best = None;
         let may_copy = off.abs() > self.band.slack;
         // This broker is within the tolerance band, so a step could only exchange one planned move for another. If the broker has
         // many replicas, that changes its weight too little to be worth the search.
@@ -158,7 +160,8 @@ impl ByteSearch<'_, '_> {
         is_thorough: bool,
     ) -> Option<ByteStep> {
         let half = ((self.off(heavy) - self.off(light)) / 2, usize::MAX);
-        let (model, mut looked) = (&*self.model, 0);
+        let model = &*self.model;
+        let mut looked = 0;
         let mut step = |&(_, out): &(i64, usize)| {
             looked += 1;
             let step =
@@ -182,7 +185,8 @@ impl ByteSearch<'_, '_> {
     /// making its topic less even.
     fn exchange(&mut self, heavy: usize, light: usize, may_copy: bool) -> Option<ByteStep> {
         const ANY_TOPIC: usize = usize::MAX;
-        let (model, half) = (&*self.model, (self.off(heavy) - self.off(light)) / 2);
+        let model = &*self.model;
+        let half = (self.off(heavy) - self.off(light)) / 2;
         let groups = |part: usize, from, to| {
             let any = model.keeps_topic_even(part, from, to).then_some(ANY_TOPIC);
             [Some(model.parts[part].topic), any].into_iter().flatten()
@@ -196,7 +200,8 @@ impl ByteSearch<'_, '_> {
             }
         }
         backs.sort_unstable();
-        let (mut best, mut looked) = (None, self.held[light].len());
+        let mut best = None;
+        let mut looked = self.held[light].len();
         let outs = self.held[heavy].iter().filter(|(_, out)| model.allows(*out, heavy, light));
         for &(weight, out) in outs.take(if backs.is_empty() { 0 } else { usize::MAX }) {
             for group in groups(out, heavy, light) {
@@ -220,7 +225,8 @@ impl ByteSearch<'_, '_> {
     /// between the brokers. Normal changes of partition sizes would soon cancel a smaller improvement.
     fn rated(&self, step: ByteStep, may_copy: bool) -> Option<ByteStep> {
         let ByteStep { heavy, light, .. } = step;
-        let (out, back) = (&self.model.parts[step.out], step.back.map(|at| &self.model.parts[at]));
+        let out = &self.model.parts[step.out];
+        let back = step.back.map(|at| &self.model.parts[at]);
         let net = out.weight - back.map_or(0, |back| back.weight);
         let rest = self.off(heavy) - self.off(light) - net;
         let cost = out.cost(heavy, light) + back.map_or(0, |back| back.cost(light, heavy));
@@ -279,7 +285,8 @@ impl Levelled for CountLevel<'_, '_> {
     const HAS_CHAINS: bool = false;
 
     fn allows(&self, part: usize, from: usize, to: usize) -> bool {
-        let (model, WeightBand { mean, slack }) = (&*self.model, self.band);
+        let model = &*self.model;
+        let WeightBand { mean, slack } = self.band;
         let weight = model.parts[part].weight;
         let stays_in_band = model.nodes[from].weight - weight >= mean - slack / 2
             && model.nodes[to].weight + weight <= mean + slack / 2;

@@ -22,12 +22,14 @@ pub(crate) fn relieve_all(model: &mut ClusterModel<'_>, plan: &mut BalancePlan) 
         placed.slots.iter().for_each(|slot| held[slot.node].push((*slot, part)));
     }
     for (share, node, at) in full {
-        let (broker, percent) = (model.nodes[node].id, (share / 10).min(100));
+        let broker = model.nodes[node].id;
+        let percent = (share / 10).min(100);
         let here = held[node].iter().filter(|(slot, _)| slot.disk == at && slot.bytes > 0);
         let mut replicas: Vec<(i64, usize)> =
             here.map(|(slot, part)| (slot.bytes, *part)).collect();
         replicas.sort_unstable();
-        let (before, reason) = (replicas.len(), MoveReason::FullDisk { broker, percent });
+        let before = replicas.len();
+        let reason = MoveReason::FullDisk { broker, percent };
         for step in [to_other_disk, to_other_broker] {
             relieve(model, node, at, &mut replicas, |model, part| step(model, part, node, reason));
         }

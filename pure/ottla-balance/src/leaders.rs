@@ -126,10 +126,8 @@ fn best_leader_swap(
     from: usize,
     held: &[usize],
 ) -> Option<(usize, usize, Option<usize>)> {
-    let (leader, rate) = (
-        |part: usize| model.parts[part].slots[0].node,
-        |part: usize| model.parts[part].view.traffic as f64,
-    );
+    let leader = |part: usize| model.parts[part].slots[0].node;
+    let rate = |part: usize| model.parts[part].view.traffic as f64;
     let mut quietest: Vec<Option<usize>> = vec![None; model.nodes.len()];
     for part in held.iter().copied() {
         let known = &mut quietest[leader(part)];

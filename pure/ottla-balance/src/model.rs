@@ -175,7 +175,8 @@ impl<'a> ClusterModel<'a> {
     }
 
     fn add(&mut self, view: &'a PartitionView) {
-        let (topic, bytes) = (self.topics.len() - 1, view.bytes());
+        let topic = self.topics.len() - 1;
+        let bytes = view.bytes();
         let weight = view.room_bytes();
         let mut slots = Vec::with_capacity(view.replicas.len());
         let mut is_healthy = !view.is_moving();
@@ -210,7 +211,8 @@ impl<'a> ClusterModel<'a> {
             }
             slots.push(ReplicaSlot { node: at, disk, bytes, peak_bytes });
         }
-        let (was, reason) = (slots.clone(), None);
+        let was = slots.clone();
+        let reason = None;
         self.parts.push(PlacedPartition {
             view,
             topic,
@@ -311,7 +313,8 @@ impl<'a> ClusterModel<'a> {
         placed.step = self.steps;
         for (slot, sign) in [(old, -1_i32), (new, 1)] {
             let node = &mut self.nodes[slot.node];
-            let (disk, bytes) = (&mut node.disks[slot.disk], i64::from(sign) * slot.bytes);
+            let disk = &mut node.disks[slot.disk];
+            let bytes = i64::from(sign) * slot.bytes;
             disk.add(bytes, i64::from(sign) * slot.peak_bytes);
             if placed.was.contains(&slot) {
                 disk.departing -= bytes;

@@ -47,7 +47,8 @@ impl Default for PlanGoals {
 
 /// All moves that balance the cluster.
 pub fn plan(view: &BalanceView, goals: &PlanGoals) -> BalancePlan {
-    let (mut model, mut plan) = (ClusterModel::new(view, &goals.relieved), BalancePlan::default());
+    let mut model = ClusterModel::new(view, &goals.relieved);
+    let mut plan = BalancePlan::default();
     replace::replace_all(&mut model, &mut plan.hindrances);
     if goals.relieves_disks {
         disks::relieve_all(&mut model, &mut plan);

@@ -41,7 +41,8 @@ pub(crate) fn each_topic(model: &mut ClusterModel<'_>) {
         if most < 2 || takers.iter().all(|node| model.count(topic, *node) + 1 >= most) {
             continue;
         }
-        let (mut shares, mut weight) = (LevelShares::new(model.nodes.len()), 0);
+        let mut shares = LevelShares::new(model.nodes.len());
+        let mut weight = 0;
         for part in parts.clone() {
             let placed = &model.parts[part];
             weight += placed.weight;
@@ -77,7 +78,8 @@ impl Levelled for TopicLevel<'_, '_> {
 
     /// Prefers a partition of about the mean size, so that evening out the counts also evens out the bytes.
     fn move_cost(&self, part: usize, from: usize, to: usize) -> (i64, i64) {
-        let (nodes, placed) = (&self.model.nodes, &self.model.parts[part]);
+        let nodes = &self.model.nodes;
+        let placed = &self.model.parts[part];
         let wanted = ((nodes[from].weight - nodes[to].weight) / 2).clamp(0, self.usual);
         (placed.cost(from, to), (placed.weight - wanted).abs())
     }

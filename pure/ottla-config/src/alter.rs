@@ -146,7 +146,8 @@ pub fn without_removed(mut settings: Overrides) -> (Overrides, Vec<&'static str>
 pub fn check_topic(config: &BrokerConfig, settings: &Overrides) -> Result<(), AlterRefusal> {
     check_each(Scope::Topic, "topic config name", settings)?;
     let effective = config.topic_config(settings);
-    let (least, most) = (effective.min_compaction_lag_ms, effective.max_compaction_lag_ms);
+    let least = effective.min_compaction_lag_ms;
+    let most = effective.max_compaction_lag_ms;
     if least > most {
         return Err(AlterRefusal::InvalidConfig(format!(
             "conflict topic config setting min.compaction.lag.ms ({least}) > \

@@ -220,7 +220,9 @@ fn is_iso_duration(text: &str) -> bool {
 
 /// Whether the text is a sequence of numbers, each followed by one of `units` in this order. It needs at least one.
 fn has_units(text: &str, units: &str) -> bool {
-    let (mut rest, mut after, mut found) = (text, 0, false);
+    let mut rest = text;
+    let mut after = 0;
+    let mut found = false;
     while !rest.is_empty() {
         let digits = rest.bytes().take_while(|b| b.is_ascii_digit() || *b == b'.').count();
         let unit = rest[digits..].chars().next();

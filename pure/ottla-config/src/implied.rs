@@ -41,7 +41,9 @@ pub fn listeners(settings: Vec<Setting>, image: Option<&str>) -> Implied {
     let advertised = implied.advertised(&layers);
     let bound = implied.bound(&layers, image);
     for setting in [advertised, bound].into_iter().flatten() {
-        let (origin, key, value) = (&setting.origin, &setting.key, &setting.value);
+        let origin = &setting.origin;
+        let key = &setting.key;
+        let value = &setting.value;
         implied.notes.push(format!("{origin}: read as {key}={value}"));
         implied.settings.push(setting);
     }
@@ -53,7 +55,8 @@ pub fn listeners(settings: Vec<Setting>, image: Option<&str>) -> Implied {
 impl Implied {
     /// Derives `advertised.listeners` from the older keys.
     fn advertised(&mut self, layers: &Layers) -> Option<Setting> {
-        let (host, port) = (layers.fixed("advertised.host.name"), layers.fixed("advertised.port"));
+        let host = layers.fixed("advertised.host.name");
+        let port = layers.fixed("advertised.port");
         let first = host.or(port)?;
         let listeners = layers.fixed(LISTENERS);
         let is_other = |given: &&Setting| plain_port(&given.value).is_none();
@@ -72,7 +75,8 @@ impl Implied {
 
     /// Derives `listeners` from settings that name a port, or that show that other machines connect.
     fn bound(&mut self, layers: &Layers, image: Option<&str>) -> Option<Setting> {
-        let (host, port) = (layers.fixed("host.name"), layers.fixed("port"));
+        let host = layers.fixed("host.name");
+        let port = layers.fixed("port");
         if let Some(winner) = layers.fixed(LISTENERS) {
             self.add_overridden([host, port], winner);
             return None;

@@ -60,7 +60,8 @@ impl<'a> Providers<'a> {
         settings: &mut [Setting],
     ) -> Result<ProvidedValues, Vec<String>> {
         let given = Layers::new(settings.to_vec());
-        let (mut provided, mut errors) = (ProvidedValues::default(), Vec::new());
+        let mut provided = ProvidedValues::default();
+        let mut errors = Vec::new();
         for setting in settings {
             let def = keys::find_broker(&setting.key);
             let Some(def) = def.filter(|def| def.effect == KeyEffect::InEffect) else { continue };
@@ -115,7 +116,8 @@ impl<'a> Providers<'a> {
         if is_secret && has_bare_name(text) {
             return Err(BARE_NAME.to_owned());
         }
-        let (mut resolved, mut from) = (String::new(), 0);
+        let mut resolved = String::new();
+        let mut from = 0;
         for placeholder in placeholders(text) {
             let Placeholder { place, provider, .. } = &placeholder;
             let shown = &text[place.clone()];

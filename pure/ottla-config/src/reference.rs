@@ -64,7 +64,8 @@ fn table(page: &mut String, rows: &[&KeyDef], scope: Scope) {
             if scope == Scope::Broker { def.update.name().to_owned() } else { synonyms.join(", ") };
         let importance = def.importance.name().to_lowercase();
         let value_type = def.value_type.name().to_lowercase();
-        let (default, valid) = (default_of(def), def.check.describe());
+        let default = default_of(def);
+        let valid = def.check.describe();
         line(page, &[&name, def.doc(), &value_type, &default, &valid, &importance, &last]);
     }
 }

@@ -100,7 +100,8 @@ pub fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String>
 
 /// The warning for a setting that protects something in Kafka and has no effect in Ottla.
 pub fn missing_protection(key: &str, value: &str) -> Option<String> {
-    let (def, value) = (keys::find_broker(key), value.trim());
+    let def = keys::find_broker(key);
+    let value = value.trim();
     let name = def.map_or(key, |def| def.name);
     let fits = |guard: &str| name == guard || guard.ends_with('.') && name.starts_with(guard);
     let (_, instead) = PROTECTIONS.iter().find(|(guard, _)| fits(guard))?;

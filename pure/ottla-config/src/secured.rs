@@ -29,8 +29,8 @@ impl PeerListener {
         let protocol = protocol
             .and_then(|word| SecurityProtocol::parse(&word))
             .unwrap_or(SecurityProtocol::Plaintext);
-        let (listeners, controllers) =
-            (words(layers, "listeners"), words(layers, "controller.listener.names"));
+        let listeners = words(layers, "listeners");
+        let controllers = words(layers, "controller.listener.names");
         let mut names =
             listeners.iter().filter_map(|entry| Some(entry.split_once("://")?.0.to_owned()));
         let name =

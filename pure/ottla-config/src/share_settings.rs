@@ -53,7 +53,8 @@ pub(crate) fn fault(broker: &ShareConfig, name: &str, text: &str) -> Option<Stri
     if name == "errors.deadletterqueue.topic.name" && text.trim().starts_with("__") {
         return Some(format!("{name} must not begin with __: such names are for internal topics"));
     }
-    let (key, value) = (name.strip_prefix("share.")?, text.trim().parse::<i32>().ok()?);
+    let key = name.strip_prefix("share.")?;
+    let value = text.trim().parse::<i32>().ok()?;
     let (_, least, most) = limits(broker).into_iter().find(|limits| limits.0 == key)?;
     if value < least {
         return Some(format!("{name} must be greater than or equal to group.share.min.{key}"));

@@ -146,7 +146,8 @@ impl BrokerConfig {
         let bound =
             |one: &NodeListener| (one.name.clone(), one.host.clone(), one.port, one.protocol);
         if !next.listeners.iter().map(bound).eq(self.listeners.iter().map(bound)) {
-            let (key, message) = ("listeners".to_owned(), LISTENERS_ARE_FIXED.to_owned());
+            let key = "listeners".to_owned();
+            let message = LISTENERS_ARE_FIXED.to_owned();
             return Err(vec![ConfigError { key, origin: None, message, expected: None }]);
         }
         Ok(next)

@@ -33,7 +33,8 @@ pub(crate) fn fault(broker: &StreamsConfig, name: &str, text: &str) -> Option<St
         "num.warmup.replicas" => (0, broker.max_warmup_replicas),
         _ => return None,
     };
-    let (value, setting) = (text.trim().parse::<i32>().ok()?, setting.trim_start_matches("num."));
+    let value = text.trim().parse::<i32>().ok()?;
+    let setting = setting.trim_start_matches("num.");
     if value < least {
         return Some(format!(
             "{name} must be greater than or equal to group.streams.min.{setting}"

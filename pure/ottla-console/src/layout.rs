@@ -73,7 +73,9 @@ struct FailurePage<'a> {
 impl PageContext {
     /// The whole document of a page.
     pub fn document<P: ConsolePage>(&self, page: &P) -> askama::Result<String> {
-        let (section, title, content) = (Some(P::SECTION), &page.title(), page.render()?);
+        let section = Some(P::SECTION);
+        let title = &page.title();
+        let content = page.render()?;
         ConsoleLayout { visit: self, section, title, script: P::SCRIPT, style: P::STYLE, content }
             .render()
     }

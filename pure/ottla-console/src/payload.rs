@@ -94,8 +94,8 @@ impl DisplayPayload {
         let hit = find(&text).filter(|hit| !hit.is_empty() && text.get(hit.clone()).is_some());
         let lead = hit.as_ref().map(|hit| hit.start).filter(|start| *start > 2 * LEAD_BYTES);
         let start = lead.map_or(0, |start| text.floor_char_boundary(start - LEAD_BYTES));
-        let (end, dots) =
-            (text.floor_char_boundary(start + LINE_BYTES_MAX), if start > 0 { "…" } else { "" });
+        let end = text.floor_char_boundary(start + LINE_BYTES_MAX);
+        let dots = if start > 0 { "…" } else { "" };
         shown.hit =
             hit.map(|hit| hit.start - start + dots.len()..hit.end.min(end) - start + dots.len());
         DisplayPayload {
@@ -327,9 +327,12 @@ pub fn tokens(mut json: &str) -> impl Iterator<Item = &str> {
 
 /// Indents JSON. It changes only the spaces between tokens, so numbers and repeated keys stay as they are.
 pub fn indented(json: &str) -> String {
-    let (mut text, mut depth, mut last) = (String::new(), 0_usize, "");
+    let mut text = String::new();
+    let mut depth = 0_usize;
+    let mut last = "";
     for token in tokens(json).filter(|token| !token.trim().is_empty()) {
-        let (opened, closes) = (matches!(last, "{" | "["), matches!(token, "}" | "]"));
+        let opened = matches!(last, "{" | "[");
+        let closes = matches!(token, "}" | "]");
         depth = (depth + usize::from(opened)).saturating_sub(usize::from(closes));
         if opened != closes || last == "," {
             text.push('\n');

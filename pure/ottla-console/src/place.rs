@@ -23,7 +23,8 @@ impl RootPath {
     /// `<` is escaped, and inside a tag its quotes are.
     pub fn make_relative(&self, html: String) -> String {
         let Some(way) = &self.0 else { return html };
-        let (mut related, mut copied) = (String::with_capacity(html.len()), 0);
+        let mut related = String::with_capacity(html.len());
+        let mut copied = 0;
         for (quote, _) in html.match_indices("\"/console/") {
             let before = &html[..quote];
             if LINKS.iter().any(|name| before.ends_with(name)) && is_in_tag(&html, copied..quote) {

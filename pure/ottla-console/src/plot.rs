@@ -58,13 +58,15 @@ impl TimePlot {
         let age = oldest.map_or(0, |oldest| self.now_ms - oldest);
         let minutes =
             SPANS_MINUTES.into_iter().find(|minutes| age <= minutes * 60_000).unwrap_or(60);
-        let (span, begin) = (minutes * 60_000, self.now_ms - minutes * 60_000);
+        let span = minutes * 60_000;
+        let begin = self.now_ms - minutes * 60_000;
         let thinned: Vec<_> =
             self.lines.iter().map(|line| self.thinned(line, begin, span / POINTS_MAX)).collect();
         let top =
             self.unit.top(thinned.iter().flatten().map(|(_, value)| *value).fold(0.0, f64::max));
         let x = |at: i64| ((at - begin) as f64 / span as f64 * WIDTH).clamp(0.0, WIDTH);
-        let (mut lines, mut hover) = (Vec::new(), BTreeMap::new());
+        let mut lines = Vec::new();
+        let mut hover = BTreeMap::new();
         for (index, (line, points)) in self.lines.iter().zip(&thinned).enumerate() {
             for (at, value) in points {
                 let texts =
@@ -72,7 +74,8 @@ impl TimePlot {
                 texts[index] = self.unit.text(*value);
             }
             let places = points.iter().map(|(at, value)| (x(*at), HEIGHT * (1.0 - value / top)));
-            let (path, first) = (path_of(places), points.first().map_or(0.0, |(at, _)| x(*at)));
+            let path = path_of(places);
+            let first = points.first().map_or(0.0, |(at, _)| x(*at));
             let area = if path.is_empty() {
                 String::new()
             } else {

@@ -82,7 +82,8 @@ pub fn utc(millis: i64) -> Option<String> {
 }
 
 fn grouped(number: i64) -> String {
-    let (digits, mut text) = (number.unsigned_abs().to_string(), String::new());
+    let digits = number.unsigned_abs().to_string();
+    let mut text = String::new();
     text.extend((number < 0).then_some('-'));
     for (at, digit) in digits.chars().enumerate() {
         text.extend((at > 0 && (digits.len() - at).is_multiple_of(3)).then_some(','));

@@ -75,7 +75,8 @@ impl TableQuery {
 
     /// Selects the requested page, and converts only its rows with `complete`. A page number beyond the end gives the last page.
     pub fn page_of<A, T>(mut self, all: Vec<A>, complete: impl FnMut(A) -> T) -> TablePage<T> {
-        let (total, size) = (all.len(), if self.wants_all { usize::MAX } else { PAGE_ROWS });
+        let total = all.len();
+        let size = if self.wants_all { usize::MAX } else { PAGE_ROWS };
         self.page = self.page.min(total.saturating_sub(1) / size);
         let rows = all.into_iter().skip(self.page * size).take(size).map(complete).collect();
         TablePage { total, rows, query: self }
@@ -97,9 +98,8 @@ impl TableQuery {
     }
 
     fn pager(&self, shown: usize, total: usize) -> Safe<String> {
-        let (before, to) = (self.page * PAGE_ROWS, |page: usize| {
-            self.link(&self.sort, ("page", &page.to_string()))
-        });
+        let before = self.page * PAGE_ROWS;
+        let to = |page: usize| self.link(&self.sort, ("page", &page.to_string()));
         let pager = TablePager {
             range: [before + 1, before + shown, total].map(DisplayCount::of),
             previous: (self.page > 0).then(|| to(self.page)),
@@ -173,8 +173,8 @@ mod tests {
 
     fn page(pairs: &[(&str, &str)]) -> TablePage<u32> {
         let pairs = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let (query, mut rows) =
-            (TableQuery::new("/t", pairs.collect(), "-n"), (0..102).collect::<Vec<u32>>());
+        let query = TableQuery::new("/t", pairs.collect(), "-n");
+        let mut rows = (0..102).collect::<Vec<u32>>();
         query.order(&mut rows, Ord::cmp);
         query.page_of(rows, |row| row)
     }

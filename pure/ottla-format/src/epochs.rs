@@ -131,7 +131,8 @@ impl EpochCache {
     pub fn decode(bytes: &mut Bytes) -> Option<EpochCache> {
         let mut entries = Vec::new();
         for _ in 0..bytes.try_get_u32().ok()? {
-            let (epoch, start_offset) = (bytes.try_get_i32().ok()?, bytes.try_get_i64().ok()?);
+            let epoch = bytes.try_get_i32().ok()?;
+            let start_offset = bytes.try_get_i64().ok()?;
             entries.push(EpochEntry { epoch, start_offset });
         }
         EpochCache::from_entries(entries)

@@ -200,7 +200,8 @@ impl<'a> JudgedHistory<'a> {
             return true;
         }
         let Some(keep) = self.topic(at.topic).keep else { return false };
-        let (first, last) = (facts.finals.first(), facts.finals.last());
+        let first = facts.finals.first();
+        let last = facts.finals.last();
         let start = facts.bounds.map_or(first.map_or(i64::MAX, |(o, _)| *o), |(start, _)| start);
         let end = facts.bounds.map_or(last.map_or(i64::MAX, |(o, _)| *o + 1), |(_, end)| end);
         o < start && o < end.saturating_sub(keep)

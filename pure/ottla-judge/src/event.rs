@@ -126,11 +126,15 @@ impl<S> What<S> {
             }
             What::Forget { group } => What::Forget { group: f(group) },
             What::Assign { group, member, generation, at } => {
-                let (group, member, at) = (f(group), f(member), at.map(f));
+                let group = f(group);
+                let member = f(member);
+                let at = at.map(f);
                 What::Assign { group, member, generation, at }
             }
             What::Revoke { group, member, generation, at } => {
-                let (group, member, at) = (f(group), f(member), at.map(f));
+                let group = f(group);
+                let member = f(member);
+                let at = at.map(f);
                 What::Revoke { group, member, generation, at }
             }
             What::TryDelete { at, o } => What::TryDelete { at: at.map(f), o },

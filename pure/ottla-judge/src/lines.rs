@@ -117,12 +117,15 @@ impl HistoryLine<'_> {
             }
             "commit" => What::Commit { group: self.group()?, at: self.place()?, o: self.o()? },
             "committed" => {
-                let (group, at, o) = (self.group()?, self.place()?, self.o.unwrap_or(-1));
+                let group = self.group()?;
+                let at = self.place()?;
+                let o = self.o.unwrap_or(-1);
                 What::Committed { group, at, o, since: self.since() }
             }
             "forget" => What::Forget { group: self.group()? },
             "assign" | "revoke" => {
-                let (group, at) = (self.group()?, self.place()?);
+                let group = self.group()?;
+                let at = self.place()?;
                 let member = self.text(&self.member, "member")?;
                 let generation = self.generation.unwrap_or(-1);
                 match &*self.ev {

@@ -118,7 +118,8 @@ impl Requester {
         resource_type: AclResourceType,
         name: &str,
     ) -> DecidingRule {
-        let (subject, name) = (self.subject(), name.as_bytes());
+        let subject = self.subject();
+        let name = name.as_bytes();
         let mut acls = image.acls.deciding(subject, operation, (resource_type, name));
         acls.sort_unstable();
         let (allowing, denying): (Vec<_>, Vec<_>) =
@@ -167,7 +168,8 @@ impl Requester {
         if self.is_super_user || !image.is_loaded() {
             return self.is_super_user;
         }
-        let (index, subject) = (image.acls.index(), self.subject());
+        let index = image.acls.index();
+        let subject = self.subject();
         let all_have_acls = index.operations_under(subject, resource_type, &[]).is_some();
         (self.allows_without_acl && !all_have_acls)
             || index.allows_some(subject, resource_type, operation)

@@ -117,7 +117,8 @@ mod tests {
         let reports_of = |log| {
             [None, Some(log)].map(|log| LogReport { id, leader_epoch: i32::MAX, log }).to_vec()
         };
-        let (reports, plain) = (reports_of(log), reports_of(LogExtent { history: None, ..log }));
+        let reports = reports_of(log);
+        let plain = reports_of(LogExtent { history: None, ..log });
         let mut written = fields(&reports);
         assert_eq!(read(&written), Some(reports.clone()));
         assert_eq!(read(&written[..1]), Some(plain.clone()));

@@ -42,7 +42,8 @@ impl JavaPattern {
     /// # Errors If a search reaches its limit, or the replacement is invalid.
     pub fn replace_all(&self, name: &str, replacement: &str) -> Result<String, &'static str> {
         let mut result = String::new();
-        let (mut copied, mut from) = (0, Some(0));
+        let mut copied = 0;
+        let mut from = Some(0);
         while let Some(start) = from
             && let Some(groups) =
                 self.part.captures_from_pos(name, start).map_err(|_| TOO_COSTLY)?
@@ -74,7 +75,8 @@ impl SeparatorPattern {
     /// # Errors
     /// If a search reaches its limit.
     pub fn split<'a>(&self, bytes: &'a [u8]) -> Result<Vec<&'a [u8]>, &'static str> {
-        let (mut fields, mut start) = (Vec::new(), 0);
+        let mut fields = Vec::new();
+        let mut start = 0;
         for found in self.0.find_iter(bytes) {
             let found = found.map_err(|_| TOO_COSTLY)?;
             fields.push(&bytes[start..found.start()]);

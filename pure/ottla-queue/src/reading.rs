@@ -89,7 +89,8 @@ impl ReadBatch {
     /// The batch without most of the records outside `ranges`, or the whole batch if that saves too little. The ranges must be
     /// sorted.
     fn reduced_to(&self, ranges: &[Range<i64>]) -> Bytes {
-        let (own, ranges) = (self.offsets(), overlapping(ranges, &self.offsets()));
+        let own = self.offsets();
+        let ranges = overlapping(ranges, &self.offsets());
         let needed = ranges.iter().map(|one| one.end.min(own.end) - one.start.max(own.start));
         let pays = (self.kept.is_some() || self.bytes.len() >= EXCERPT_BYTES_MIN)
             && needed.sum::<i64>() < i64::from(self.header.records_count) / 2;

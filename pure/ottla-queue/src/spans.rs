@@ -163,7 +163,8 @@ impl SpanMap {
 
     /// Gives the offsets a state. Ignores those below the start.
     pub(crate) fn set(&mut self, offsets: Range<i64>, count: i16, state: SpanState) {
-        let (first, end) = (offsets.start.max(self.start), offsets.end);
+        let first = offsets.start.max(self.start);
+        let end = offsets.end;
         if first >= end {
             return;
         }

@@ -86,7 +86,8 @@ pub(crate) struct VoterReports {
 
 impl VoterReports {
     pub(crate) fn new(given_up: BTreeSet<NodeId>, silence_ms: i64) -> Self {
-        let (asked_ms, reports) = (BTreeMap::new(), BTreeMap::new());
+        let asked_ms = BTreeMap::new();
+        let reports = BTreeMap::new();
         Self { given_up, asked_ms, reports, without_pre_vote: BTreeSet::new(), silence_ms }
     }
 

@@ -96,7 +96,8 @@ impl VoterSet {
     /// both in one change, so any majority of the old set and any majority of the new set have a voter in common.
     pub fn overlaps(&self, other: &Self) -> bool {
         let keys = |set: &Self| set.0.values().map(|voter| voter.key).collect::<BTreeSet<_>>();
-        let (ours, theirs) = (keys(self), keys(other));
+        let ours = keys(self);
+        let theirs = keys(other);
         ours.difference(&theirs).count() <= 1 && theirs.difference(&ours).count() <= 1
     }
 }

@@ -99,7 +99,9 @@ mod tests {
             rate in 1..1_000_000_i64,
             checks in prop::collection::vec((0..500_i64, 1..100_000_usize), 1..200),
         ) {
-            let (mut throttle, mut now_ms, mut passed) = (Throttle::default(), 0, 0_i128);
+            let mut throttle = Throttle::default();
+            let mut now_ms = 0;
+            let mut passed = 0_i128;
             for (pause_ms, bytes) in checks {
                 now_ms += pause_ms;
                 if throttle.wait_ms(rate, now_ms).is_none() {

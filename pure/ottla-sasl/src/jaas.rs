@@ -47,7 +47,8 @@ impl LoginModule {
     /// A property is not set, or is empty. The message names only the option: the text may be part of a password.
     pub fn expand<'a>(&mut self, property: impl Fn(&str) -> Option<&'a str>) -> Result<(), String> {
         for (option, value) in &mut self.options {
-            let (mut expanded, mut rest) = (String::new(), value.as_str());
+            let mut expanded = String::new();
+            let mut rest = value.as_str();
             while let Some((before, after)) = rest.split_once("${")
                 && let Some((name, after)) = after.split_once('}')
             {

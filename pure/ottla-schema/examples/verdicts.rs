@@ -41,10 +41,8 @@ fn answer(pair: &SchemaPair) -> Result<Value, Box<dyn Error>> {
             &references.iter().map(|(name, text)| (&**name, &**text)).collect::<Vec<_>>(),
         )
     };
-    let (reader, writer) = (
-        parse(&pair.reader, &pair.reader_references)?,
-        parse(&pair.writer, &pair.writer_references)?,
-    );
+    let reader = parse(&pair.reader, &pair.reader_references)?;
+    let writer = parse(&pair.writer, &pair.writer_references)?;
     let reasons: Vec<_> = reader.cannot_read(&writer).iter().map(ToString::to_string).collect();
     let mut answer = json!({ "reasons": reasons, "canonical": writer.canonical(), "serialized": writer.serialized() });
     if let Some(payload) = &pair.payload {

@@ -41,7 +41,8 @@ pub enum TimeKind {
 impl TimeKind {
     /// `None` for a number that the text cannot express.
     pub(crate) fn text(self, nanos: i128) -> Option<String> {
-        let (days, of_day) = (nanos.div_euclid(NANOS_PER_DAY), nanos.rem_euclid(NANOS_PER_DAY));
+        let days = nanos.div_euclid(NANOS_PER_DAY);
+        let of_day = nanos.rem_euclid(NANOS_PER_DAY);
         match self {
             Self::Date => date_text(days),
             Self::TimeOfDay => (days == 0).then(|| time_text(of_day)),
@@ -90,8 +91,11 @@ fn date_text(days: i128) -> Option<String> {
 }
 
 fn time_text(nanos: i128) -> String {
-    let (seconds, fraction) = (nanos / NANOS_PER_SECOND, (nanos % NANOS_PER_SECOND) as u32);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let seconds = nanos / NANOS_PER_SECOND;
+    let fraction = (nanos % NANOS_PER_SECOND) as u32;
+    let hour = seconds / 3600;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     format!("{hour:02}:{minute:02}:{second:02}{}", fraction_text(fraction))
 }
 

@@ -75,9 +75,7 @@ pub(crate) fn shortened(text: &str, max_bytes: usize) -> String {
     if text.len() <= max_bytes {
         return text.to_owned();
     }
-    let (head, tail) = (
-        text.floor_char_boundary(max_bytes / 2),
-        text.ceil_char_boundary(text.len() - max_bytes / 2),
-    );
+    let head = text.floor_char_boundary(max_bytes / 2);
+    let tail = text.ceil_char_boundary(text.len() - max_bytes / 2);
     format!("{}...{}", &text[..head], &text[tail..])
 }

@@ -223,7 +223,8 @@ impl<'de> Visitor<'de> for &mut Literals<'_> {
 
     /// If an object has two members with the same name, the last one counts, as in the parsers of clients.
     fn visit_map<A: MapAccess<'de>>(self, mut source: A) -> Result<JsonText, A::Error> {
-        let (mut members, mut places) = (JsonMembers::new(), BTreeMap::new());
+        let mut members = JsonMembers::new();
+        let mut places = BTreeMap::new();
         while let Some(key) = source.next_key::<String>()? {
             let value = source.next_value_seed(&mut *self)?;
             let place = *places.entry(key.clone()).or_insert(members.len());
@@ -242,7 +243,9 @@ pub(crate) fn check_counts(payload: &[u8]) -> Result<(), PayloadError> {
     if payload.len() <= MAX_JSON_OBJECTS {
         return Ok(());
     }
-    let (mut values, mut objects, mut at) = (0, 0, 0);
+    let mut values = 0;
+    let mut objects = 0;
+    let mut at = 0;
     while let Some(byte) = payload.get(at) {
         values += usize::from(matches!(byte, b',' | b'[' | b'{'));
         objects += usize::from(*byte == b'{');
@@ -258,7 +261,8 @@ pub(crate) fn check_counts(payload: &[u8]) -> Result<(), PayloadError> {
 
 /// The parser's complaint with its line and column, and with the cause where the parser does not name it.
 pub fn syntax_fault(text: &str, error: &serde_json::Error) -> String {
-    let (line, column) = (error.line(), error.column());
+    let line = error.line();
+    let column = error.column();
     let rest = text.split('\n').nth(line.saturating_sub(1)).unwrap_or_default().as_bytes();
     let cause = match rest.get(column.saturating_sub(1)..).unwrap_or_default() {
         _ if error.to_string().starts_with("recursion") => "; the limit is 127 levels",

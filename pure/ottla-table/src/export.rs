@@ -115,7 +115,8 @@ impl ExportColumns {
     /// # Errors
     /// They are more than a spreadsheet has.
     pub fn add_columns(&mut self, record: &RecordView<'_>) -> Result<(), String> {
-        let (scope, mut is_full) = (self.scope, false);
+        let scope = self.scope;
+        let mut is_full = false;
         visit(record, false, &mut |name, source| {
             let (CellSource::Json(text) | CellSource::Text(text) | CellSource::Exact(text)) =
                 source;
@@ -182,7 +183,8 @@ impl ExportColumns {
     /// # Errors
     /// The record has a field that the first pass has not seen, or bytes where a chosen column takes only text.
     pub fn row(&self, record: &RecordView<'_>) -> Result<String, String> {
-        let (mut cells, mut fault) = (vec![String::new(); self.names.len()], None);
+        let mut cells = vec![String::new(); self.names.len()];
+        let mut fault = None;
         let mut put = |name: &str, source: CellSource<'_>| match (self.positions.get(name), source)
         {
             (_, CellSource::Exact(_)) => {}
@@ -192,7 +194,8 @@ impl ExportColumns {
                 fault = Some(format!("the field {name} has appeared during the export; try again"));
             }
             (None, _) if self.has_only_text_for(name) => {
-                let (offset, partition) = (record.offset, record.partition);
+                let offset = record.offset;
+                let partition = record.partition;
                 fault = Some(format!(
                     "offset {offset} of partition {partition} has bytes that are not text; add {name} to --columns"
                 ));
@@ -296,7 +299,8 @@ fn time_cell(millis: i64) -> String {
     match OffsetDateTime::from_unix_timestamp(millis.div_euclid(1000)).ok().filter(|_| millis >= 0)
     {
         Some(at) => {
-            let (date, (hour, minute, second)) = (at.date(), at.to_hms());
+            let date = at.date();
+            let (hour, minute, second) = at.to_hms();
             format!("{date}T{hour:02}:{minute:02}:{second:02}.{:03}Z", millis % 1000)
         }
         None => millis.to_string(),

@@ -81,7 +81,8 @@ impl RecordFilter {
     pub fn judge(&self, record: &RecordView<'_>) -> Result<FilterVerdict, String> {
         let CompiledFilter { env, expression, plan, round_steps } = &*self.0;
         let too_costly = |limit: String| {
-            let (offset, partition) = (record.offset, record.partition);
+            let offset = record.offset;
+            let partition = record.partition;
             format!(
                 "the filter {limit} for offset {offset} of partition {partition}; name fewer fields, or nest fewer loops"
             )

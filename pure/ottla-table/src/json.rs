@@ -94,7 +94,8 @@ pub(crate) fn has_one_spelling(json: &str) -> bool {
 
 /// Valid JSON without the spaces between its tokens.
 pub(crate) fn push_compact(out: &mut String, json: &str) {
-    let (mut strings, mut start) = (StringTracker::default(), 0);
+    let mut strings = StringTracker::default();
+    let mut start = 0;
     for (at, byte) in json.bytes().enumerate() {
         if !strings.takes(byte) && byte.is_ascii_whitespace() {
             out.push_str(&json[start..at]);

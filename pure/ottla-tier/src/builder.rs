@@ -57,7 +57,8 @@ impl TierObjectBuilder {
             return Err(format!("the segment has the unexpected timestamp {max_timestamp}"));
         }
         self.producers.on_high_watermark(self.next_offset);
-        let (bytes, end_offset) = (start..start + chunk.len() as u64, self.next_offset);
+        let bytes = start..start + chunk.len() as u64;
+        let end_offset = self.next_offset;
         self.chunks.push(TierChunk { bytes, end_offset, max_timestamp, crc: crc32c(chunk) });
         Ok(())
     }
@@ -73,7 +74,8 @@ impl TierObjectBuilder {
         mut epochs: EpochCache,
         idle_before_ms: i64,
     ) -> Result<Vec<u8>, String> {
-        let (found, expected) = (self.chunks.last().map_or(0, |c| c.bytes.end), self.object.bytes);
+        let found = self.chunks.last().map_or(0, |c| c.bytes.end);
+        let expected = self.object.bytes;
         if found != expected {
             return Err(format!("the segment has {found} bytes instead of {expected}"));
         }

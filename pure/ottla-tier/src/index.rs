@@ -48,7 +48,8 @@ impl TierIndex {
         epochs: &EpochCache,
         producers: &Producers,
     ) -> Vec<u8> {
-        let (mut state, mut body) = (Vec::new(), Vec::new());
+        let mut state = Vec::new();
+        let mut body = Vec::new();
         producers.encode(&mut state);
         body.put_i64(object.offsets.start);
         body.put_i64(object.offsets.end);
@@ -135,7 +136,8 @@ impl TierChunk {
         max_bytes: usize,
         min_one_batch: bool,
     ) -> (Range<usize>, i64) {
-        let (mut place, mut next_offset) = (0..0, offsets.start);
+        let mut place = 0..0;
+        let mut next_offset = offsets.start;
         while let Some(Ok(header)) = bytes.get(place.end..).map(BatchHeader::parse) {
             let end = place.end + header.size_in_bytes();
             let fits = end - place.start <= max_bytes || min_one_batch && place.is_empty();
@@ -155,7 +157,8 @@ fn decode_body(object: &TierObject, mut body: Bytes, index_end: u64) -> Option<T
     let offsets = body.try_get_i64().ok()?..body.try_get_i64().ok()?;
     let producers = index_end..index_end.checked_add(body.try_get_u64().ok()?)?;
     let producers_crc = body.try_get_u32().ok()?;
-    let (mut chunks, mut position) = (Vec::new(), 0);
+    let mut chunks = Vec::new();
+    let mut position = 0;
     for _ in 0..body.try_get_u32().ok()? {
         let bytes = position..body.try_get_u64().ok().filter(|end| *end > position)?;
         position = bytes.end;

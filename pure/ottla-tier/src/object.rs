@@ -54,7 +54,8 @@ impl TierObject {
 impl fmt::Display for TierObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let TierObject { offsets, epoch, newest_ms, bytes, generation } = self;
-        let (first, last) = (offsets.start, offsets.end - 1);
+        let first = offsets.start;
+        let last = offsets.end - 1;
         write!(f, "{last:020}-{epoch:010}-{first:020}-{newest_ms}-{bytes}")?;
         if *generation > 0 {
             write!(f, "-{generation}")?;

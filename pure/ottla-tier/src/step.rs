@@ -119,7 +119,8 @@ impl TierCatalogue {
     /// The oldest records that wait for their upload. They end below the last stable offset, so the log knows all of
     /// their aborted transactions.
     pub fn due(&self, log: &TieredLog) -> Option<TierUpload> {
-        let (tier, from) = (&log.config.tier, self.end(log));
+        let tier = &log.config.tier;
+        let from = self.end(log);
         if !tier.uploads() {
             return None;
         }
@@ -127,7 +128,8 @@ impl TierCatalogue {
             // Missing files have raised the local log start offset. Upload an object without batches, so that readers skip these
             // offsets.
             let next_ms = log.segments.first().map_or(log.now_ms, |next| next.largest_timestamp());
-            let (offsets, newest_ms) = (from..log.local_log_start, next_ms.max(0));
+            let offsets = from..log.local_log_start;
+            let newest_ms = next_ms.max(0);
             return Some(TierUpload {
                 offsets,
                 newest_ms,

@@ -95,7 +95,8 @@ fn a_name_has_one_spelling() {
 
 #[test]
 fn a_leader_goes_on_where_the_objects_of_its_own_history_end() {
-    let (first, foreign) = (object(0..14, 1), object(14..30, 3));
+    let first = object(0..14, 1);
+    let foreign = object(14..30, 3);
     assert_eq!(upload_of(&listed(&[], None), &log(0, 0, |_| {})), Some((0..10, Some(10))));
     let catalogue = listed(&[first, foreign], None);
     assert_eq!(upload_of(&catalogue, &log(0, 0, |_| {})), Some((14..20, None)));
@@ -165,7 +166,8 @@ fn retention_counts_no_byte_twice_and_waits_for_a_listing() {
 
 #[test]
 fn only_a_written_start_explains_a_hole() {
-    let (rest, log) = ([object(20..50, 5)], log(0, 30, |_| {}));
+    let rest = [object(20..50, 5)];
+    let log = log(0, 30, |_| {});
     assert_eq!(listed(&rest, None).next_step(&log, LEADER), None);
     assert_eq!(listed(&rest, None).only_tiered(&log).next(), Some(Err(0..20)));
     for (written, start) in [(12, 12), (22, 20), (900, 20)] {
@@ -189,7 +191,8 @@ fn a_store_without_any_of_the_tiered_records_gets_no_further_ones() {
 #[test]
 fn a_leader_writes_the_start_before_it_deletes_and_spares_later_epochs() {
     let objects = [object(0..10, 1), object(0..12, 3), object(0..14, 9), object(10..50, 5)];
-    let (mut catalogue, log) = (listed(&objects, Some(3)), log(22, 30, |_| {}));
+    let mut catalogue = listed(&objects, Some(3));
+    let log = log(22, 30, |_| {});
     let names = vec![objects[0].to_string(), objects[1].to_string(), TierObject::start_name(3)];
     let step = TierStep::Delete { start: Some(22), names: names.clone() };
     assert_eq!(catalogue.next_step(&log, LEADER), Some(step));

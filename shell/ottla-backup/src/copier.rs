@@ -161,13 +161,16 @@ impl<E: Env> PackCopier<E> {
             Vec::from_iter(source::by_leader(&behind).into_values().map(VecDeque::from));
         let mut restarts = BTreeMap::new();
         while let Some(first) = queues.first().and_then(VecDeque::front).cloned() {
-            let (bytes, mut calls) = (self.pack_bytes / 2 / queues.len(), Vec::new());
+            let bytes = self.pack_bytes / 2 / queues.len();
+            let mut calls = Vec::new();
             for queue in &mut queues {
                 let next = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE));
                 let from = next.map(|place| (place.clone(), self.fetch_offset(&place))).collect();
                 calls.push(source::fetch(&self.client, from, bytes));
             }
-            let (answers, mut outcome, mut has_moved) = (join_all(calls).await, Ok(()), false);
+            let answers = join_all(calls).await;
+            let mut outcome = Ok(());
+            let mut has_moved = false;
             for (queue, answers) in queues.iter_mut().zip(answers) {
                 let mut unfinished = Vec::new();
                 for (place, answer) in answers? {
@@ -227,7 +230,8 @@ impl<E: Env> PackCopier<E> {
         answer: Result<PartitionData>,
         (goal, kind): (i64, CopyGoal),
     ) -> BackupResult<TakenAnswer> {
-        let (answer, now_ms) = (answer?, self.client.env().wall_ms());
+        let answer = answer?;
+        let now_ms = self.client.env().wall_ms();
         let records = answer.records.unwrap_or_default();
         let topic = self.topics.get_mut(&place.topic_id).expect("every place has its chain");
         let partition = &topic.chain.partitions[place.index];

@@ -62,14 +62,17 @@ impl CutFinder {
         client: &Client<E>,
         layout: &SourceLayout,
     ) -> BackupResult<PointCut> {
-        let (env, rounds) = (client.env(), CutRounds::of(layout));
+        let env = client.env();
+        let rounds = CutRounds::of(layout);
         self.prepare(client, &rounds.transactions).await?;
-        let (mut pause, mut can_hold) = (Duration::ZERO, true);
+        let mut pause = Duration::ZERO;
+        let mut can_hold = true;
         for turn in 0..TURNS {
             self.read_on(client, &rounds.transactions).await?;
             // The first attempt asks for no hold, and also opens the connections.
             let time = (HOLD_FIRST * turn).min(BACKUP_HOLD_MAX);
-            let (holds, began) = (turn > 0 && can_hold, env.now());
+            let holds = turn > 0 && can_hold;
+            let began = env.now();
             if holds {
                 can_hold = hold(client, layout, time).await?;
             }
@@ -143,7 +146,8 @@ impl CutFinder {
         client: &Client<E>,
         places: &[SourcePlace],
     ) -> BackupResult {
-        let (mut behind, mut goals) = (places.to_vec(), PlaceOffsets::new());
+        let mut behind = places.to_vec();
+        let mut goals = PlaceOffsets::new();
         while !behind.is_empty() {
             let mut calls = Vec::new();
             for places in source::by_leader(&behind).into_values() {
@@ -154,7 +158,8 @@ impl CutFinder {
             let mut has_moved = false;
             for answers in join_all(calls).await {
                 for (place, answer) in answers? {
-                    let (answer, log) = (answer?, self.logs.entry(place.key()).or_default());
+                    let answer = answer?;
+                    let log = self.logs.entry(place.key()).or_default();
                     let before = log.next();
                     goals.entry(place.key()).or_insert(answer.high_watermark);
                     let read = log.read(&answer.records.unwrap_or_default());
@@ -201,7 +206,8 @@ pub(crate) async fn hold<E: Env>(
     layout: &SourceLayout,
     time: Duration,
 ) -> BackupResult<bool> {
-    let (call, mut calls) = (BackupCall::Hold(time), Vec::new());
+    let call = BackupCall::Hold(time);
+    let mut calls = Vec::new();
     for id in layout.cluster.brokers.keys() {
         calls.push(source::call(client, (*id, Lane::default()), &call));
     }

@@ -140,7 +140,8 @@ async fn described<E: Env>(
         _ => {}
     }
     let setting = |kind: ResourceType, of: &Str, name: Str, value: Option<Str>| {
-        let (resource_type, resource_name) = (kind.code(), of.clone());
+        let resource_type = kind.code();
+        let resource_name = of.clone();
         MetadataRecord::from(ConfigRecord {
             resource_type,
             resource_name,

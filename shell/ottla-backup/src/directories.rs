@@ -85,7 +85,8 @@ pub async fn restore_directories<E: Env>(
     nodes: &RestoreNodes,
     progress: &BackupProgress,
 ) -> BackupResult<RestoredCluster> {
-    let (env, disk) = (&vault.env, vault.env.disk());
+    let env = &vault.env;
+    let disk = vault.env.disk();
     let Some((_, first)) = nodes.directories.first().filter(|_| !nodes.brokers.is_empty()) else {
         return Err(BackupError::Refused("a restore needs a broker and a directory".to_owned()));
     };
@@ -207,7 +208,8 @@ impl<E: Env> DirectoryRestore<'_, E> {
         point: &BackupPoint,
         layout: &RestoredLayout<'_>,
     ) -> BackupResult<ClaimedDirectories<E::Disk>> {
-        let (disk, cluster_id) = (self.vault.env.disk(), layout.cluster_id.to_string());
+        let disk = self.vault.env.disk();
+        let cluster_id = layout.cluster_id.to_string();
         let ids = Vec::from_iter(self.nodes.directories.iter().map(|(node, _)| node));
         let mark = |node: i32| {
             format!(
@@ -217,7 +219,8 @@ impl<E: Env> DirectoryRestore<'_, E> {
         };
         let is_written =
             self.stand.ends.len() == point.topics.len() && self.stand != RestoreStand::default();
-        let (mut unfinished, mut locks) = (Vec::new(), Vec::new());
+        let mut unfinished = Vec::new();
+        let mut locks = Vec::new();
         for (node, path) in &self.nodes.directories {
             config_of(path)?;
             let is_own =
@@ -260,7 +263,8 @@ impl<E: Env> DirectoryRestore<'_, E> {
         replicas: &[Vec<i32>],
         time_ms: i64,
     ) -> BackupResult {
-        let (vault, progress) = (self.vault, self.progress);
+        let vault = self.vault;
+        let progress = self.progress;
         let folders_of = |(index, replicas): (i32, &Vec<i32>)| {
             let here = self.nodes.directories.iter().filter(|(node, _)| replicas.contains(node));
             Vec::from_iter(here.map(|(_, path)| path.join(dir_name::current(&chain.name, index))))
@@ -299,7 +303,8 @@ impl<E: Env> DirectoryRestore<'_, E> {
             }
         }
         self.losses.extend(reader.losses());
-        let (plans, mut ends) = (std::mem::take(&mut self.stand.plans), Vec::new());
+        let plans = std::mem::take(&mut self.stand.plans);
+        let mut ends = Vec::new();
         for ((plan, partition), folders) in plans.into_iter().zip(&chain.partitions).zip(&folders) {
             let (writes, end) = plan.finish(partition, time_ms);
             self.write_segments(folders, &writes)?;
@@ -342,7 +347,8 @@ impl<E: Env> DirectoryRestore<'_, E> {
 
     /// Syncs all written files, and saves the progress.
     fn step(&mut self) -> BackupResult {
-        let (disk, files) = (self.vault.env.disk(), std::mem::take(&mut self.unsynced));
+        let disk = self.vault.env.disk();
+        let files = std::mem::take(&mut self.unsynced);
         for path in &files {
             disk.open(path, &OpenOptions::read_write())
                 .and_then(|file| file.sync_all())
@@ -367,7 +373,8 @@ impl<E: Env> DirectoryRestore<'_, E> {
         point: &BackupPoint,
         layout: &RestoredLayout<'_>,
     ) -> BackupResult {
-        let (mut starts, mut ends) = (Vec::new(), Vec::new());
+        let mut starts = Vec::new();
+        let mut ends = Vec::new();
         for ((chain, replicas), of_topic) in
             point.topics.iter().zip(&layout.replicas).zip(&self.stand.ends)
         {

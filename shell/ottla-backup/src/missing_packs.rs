@@ -20,7 +20,8 @@ pub(crate) async fn incomplete_topics<E: Env>(
     let mut missing: BTreeMap<Uuid, (&[Range<u64>], usize)> = BTreeMap::new();
     missing
         .extend(point.topics.iter().map(|one| (one.id, (&one.packs[..], one.numbers().count()))));
-    let (mut after, mut pages) = (None, 0);
+    let mut after = None;
+    let mut pages = 0;
     while pages == 0 || after.is_some() {
         let page = vault.page(names::PACKS, after.as_deref()).await?;
         for (id, number) in page.iter().filter_map(|object| names::parse_pack(&object.name)) {

@@ -23,7 +23,8 @@ impl BackupProgress {
 
     /// The finished part of the present step.
     pub fn percent(&self) -> u64 {
-        let (done, total) = (self.0.done.load(Relaxed), self.0.total.load(Relaxed));
+        let done = self.0.done.load(Relaxed);
+        let total = self.0.total.load(Relaxed);
         done.saturating_mul(100).checked_div(total).unwrap_or(0).min(100)
     }
 

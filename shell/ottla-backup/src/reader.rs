@@ -219,7 +219,8 @@ pub(crate) fn broken_chain<E: Env>(
     chain: &TopicChain,
     number: u64,
 ) -> BackupError {
-    let (url, name) = (vault.url(), names::pack(chain.id, number));
+    let url = vault.url();
+    let name = names::pack(chain.id, number);
     BackupError::Damaged(format!(
         "{url}/{name} does not continue the other packs of \"{}\"",
         chain.name

@@ -37,7 +37,9 @@ pub(crate) async fn expire<E: Env>(
 ) -> BackupResult<usize> {
     let page = vault.page(names::POINTS, None).await?;
     let numbers = Vec::from_iter(page.iter().filter_map(|object| names::parse_point(&object.name)));
-    let (mut first_expired, mut count, mut oldest) = (None, 0, None);
+    let mut first_expired = None;
+    let mut count = 0;
+    let mut oldest = None;
     for (at, number) in numbers.iter().enumerate() {
         match vault.head(*number).await {
             Ok(Some(head)) if expiry::is_expired(&head, &newest.head, keep_ms) => {

@@ -204,7 +204,8 @@ impl<E: Env> BackupReporter<E> {
     /// Returns false if the brokers have chosen another writer. If no broker answers, every writer goes on, and the store's
     /// conditional writes decide between them.
     async fn send(&self) -> bool {
-        let (client, env) = (&self.client, self.client.env());
+        let client = &self.client;
+        let env = self.client.env();
         let _or_the_known_brokers = env.timeout(REPORT_MAX, client.metadata(Some(&[]))).await;
         let report = {
             let (report, point_ms) = &*self.state.lock();

@@ -49,7 +49,8 @@ pub(crate) type PlaceOffsets = BTreeMap<(Uuid, usize), i64>;
 impl SourceLayout {
     /// Fails unless every partition has a leader.
     pub(crate) async fn read<E: Env>(client: &Client<E>) -> BackupResult<SourceLayout> {
-        let (cluster, mut places) = (client.metadata(None).await?, Vec::new());
+        let cluster = client.metadata(None).await?;
+        let mut places = Vec::new();
         for topic in cluster.topics.values() {
             places.extend(SourcePlace::all_of(topic)?);
         }
@@ -104,7 +105,9 @@ impl SourcePlace {
                 let code = ErrorCode::LeaderNotAvailable.code();
                 return Err(Error::answer(code, format!("read {name}-{index}"), None).into());
             }
-            let (topic_id, leader, leader_epoch) = (topic.id, one.leader, one.leader_epoch);
+            let topic_id = topic.id;
+            let leader = one.leader;
+            let leader_epoch = one.leader_epoch;
             places.push(SourcePlace { topic: name.clone(), topic_id, index, leader, leader_epoch });
         }
         Ok(places)
@@ -166,7 +169,8 @@ async fn offsets_at<E: Env>(
             timestamp,
             ..Default::default()
         });
-        let (name, partitions) = (of_topic[0].topic.clone(), partitions.collect());
+        let name = of_topic[0].topic.clone();
+        let partitions = partitions.collect();
         request.topics.push(ListOffsetsTopic { name, partitions, ..Default::default() });
     }
     let response =
@@ -205,7 +209,8 @@ pub(crate) async fn fetch<E: Env>(
             partition_max_bytes: max_bytes,
             ..Default::default()
         });
-        let (topic, topic_id) = (of_topic[0].0.topic.clone(), of_topic[0].0.topic_id);
+        let topic = of_topic[0].0.topic.clone();
+        let topic_id = of_topic[0].0.topic_id;
         let partitions = partitions.collect();
         request.topics.push(FetchTopic { topic, topic_id, partitions, ..Default::default() });
     }

@@ -96,7 +96,8 @@ impl<E: Env> BackupVault<E> {
     }
 
     async fn count_up_to(&self, numbers: &[u64], time_ms: i64) -> BackupResult<usize> {
-        let (mut low, mut high) = (0, numbers.len());
+        let mut low = 0;
+        let mut high = numbers.len();
         while low < high {
             let middle = low.midpoint(high);
             match self.head(numbers[middle]).await? {

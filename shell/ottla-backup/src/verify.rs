@@ -78,8 +78,8 @@ impl CheckedPacks {
         progress: &BackupProgress,
     ) -> BackupResult<Vec<String>> {
         let ranges = chain.packs.iter().map(|range| range.start.max(self.next)..range.end);
-        let (mut numbers, mut downloads) =
-            (Vec::from_iter(ranges).into_iter().flatten(), VecDeque::new());
+        let mut numbers = Vec::from_iter(ranges).into_iter().flatten();
+        let mut downloads = VecDeque::new();
         let mut before = chain
             .packs
             .iter()

@@ -190,8 +190,9 @@ impl<E: Env> BackupWriter<E> {
             Err(BackupError::Cluster(error)) if !error.is_retriable() => return Err(error.into()),
             _has_the_right => {}
         }
-        let (client, vault, progress) =
-            (self.client.clone(), self.vault.clone(), self.progress.clone());
+        let client = self.client.clone();
+        let vault = self.vault.clone();
+        let progress = self.progress.clone();
         let mut copier = PackCopier::new(client, vault, progress, self.options.memory_bytes);
         for chain in newest.iter().flat_map(|point| &point.topics) {
             let mut chain = chain.clone();
@@ -542,7 +543,8 @@ fn totals(point: &BackupPoint, earlier: Option<&BackupPoint>) -> PointHead {
 }
 
 fn missed_text(missed: &[(String, u64)]) -> Option<String> {
-    let ((first, _), count) = (missed.first()?, missed.iter().map(|(_, count)| count).sum::<u64>());
+    let (first, _) = missed.first()?;
+    let count: u64 = missed.iter().map(|(_, count)| count).sum();
     let others = if missed.len() > 1 { " and other partitions" } else { "" };
     Some(format!(
         "no point has {count} offsets of {first}{others}: they were deleted first. Make points more often"

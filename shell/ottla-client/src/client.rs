@@ -368,7 +368,8 @@ impl<E: Env> Client<E> {
     }
 
     pub(crate) fn fresh(&self, names: &[Str]) -> Option<Arc<Cluster>> {
-        let (now, known) = (self.inner.env.now(), self.inner.cluster.lock());
+        let now = self.inner.env.now();
+        let known = self.inner.cluster.lock();
         let age_max = self.inner.options.metadata_max_age;
         let fresh =
             |name: &Str| known.refreshed.get(name).is_some_and(|at| now.since(*at) < age_max);

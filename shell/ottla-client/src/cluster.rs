@@ -206,7 +206,8 @@ mod tests {
 
     #[test]
     fn a_leader_is_not_replaced_by_an_earlier_one() {
-        let (one, other) = (Uuid::from_random([1; 16]), Uuid::from_random([2; 16]));
+        let one = Uuid::from_random([1; 16]);
+        let other = Uuid::from_random([2; 16]);
         let mut cluster = Cluster::default();
         cluster.update(answer(one, &[(1, 3), (1, 3)]));
         // This response comes from a broker with outdated metadata.

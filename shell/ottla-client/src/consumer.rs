@@ -199,7 +199,8 @@ impl<E: Env> Consumer<E> {
         {
             return Ok(());
         }
-        let (client, wake) = (self.client.clone(), self.wake.clone());
+        let client = self.client.clone();
+        let wake = self.wake.clone();
         let joined =
             GroupMembership::join(client, &self.options, &self.protocol, group, topics, wake)?;
         self.membership = Some(joined);
@@ -336,7 +337,8 @@ impl<E: Env> Consumer<E> {
                 "offsets cannot be committed with transactions while automatic commits are on";
             return Err(Error::Invalid(text.to_owned()));
         }
-        let (group, committer) = (self.group()?, self.committer());
+        let group = self.group()?;
+        let committer = self.committer();
         Ok(ConsumedOffsets { group, committer, offsets: self.uncommitted() })
     }
 

@@ -66,7 +66,8 @@ impl IssuerUrl {
             match self {
                 IssuerUrl::Web(address) => address.fetch(env, post).await,
                 IssuerUrl::File(path) => {
-                    let (own, path) = (env.clone(), path.clone());
+                    let own = env.clone();
+                    let path = path.clone();
                     let read =
                         env.run_blocking(move || own.disk().read_file(&path, DOCUMENT_BYTES_MAX));
                     Ok((200, read.await.map_err(|_| io::ErrorKind::Interrupted)??))

@@ -314,7 +314,8 @@ fn committed_in(
     };
     for topic in response.topics {
         for p in topic.partitions {
-            let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
+            let offset = p.committed_offset;
+            let epoch = p.committed_leader_epoch;
             add(&topic.name, p.partition_index, p.error_code, offset, epoch, p.metadata)?;
         }
     }
@@ -322,7 +323,8 @@ fn committed_in(
         Error::check(answered.error_code, doing, None)?;
         for topic in answered.topics {
             for p in topic.partitions {
-                let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
+                let offset = p.committed_offset;
+                let epoch = p.committed_leader_epoch;
                 add(&topic.name, p.partition_index, p.error_code, offset, epoch, p.metadata)?;
             }
         }

@@ -110,7 +110,8 @@ pub struct ProducerRecord {
 impl ProducerRecord {
     /// Creates a record with a value only.
     pub fn new(topic: impl Into<Str>, value: impl Into<Bytes>) -> ProducerRecord {
-        let (topic, value) = (topic.into(), Some(value.into()));
+        let topic = topic.into();
+        let value = Some(value.into());
         ProducerRecord { topic, value, ..ProducerRecord::default() }
     }
 

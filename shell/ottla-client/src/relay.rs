@@ -100,7 +100,8 @@ impl<E: Env> BatchRelay<E> {
         }
         // A request can hold only one batch per partition. So the batches are sent in waves, each with the next batch of every
         // partition.
-        let (mut first, mut waves) = (Vec::new(), Vec::<Vec<NumberedBatch>>::new());
+        let mut first = Vec::new();
+        let mut waves = Vec::<Vec<NumberedBatch>>::new();
         let mut depths = BTreeMap::<TopicPartition, usize>::new();
         for (index, (partition, bytes)) in batches.into_iter().enumerate() {
             let batch = NumberedBatch { index, bytes: self.stamp(&partition, &bytes)?, partition };
@@ -238,7 +239,8 @@ impl<E: Env> WaveSender<'_, E> {
                 let opened = self.client.connection(Target::Broker(*leader), self.lane).await?;
                 connections.insert(*leader, opened);
             }
-            let (connection, request) = (connections[leader].clone(), self.request(batches));
+            let connection = connections[leader].clone();
+            let request = self.request(batches);
             let version = match self.link {
                 Some(link) => link.produce_version(&connection)?,
                 None => connection.version_of::<ProduceRequest>()?,

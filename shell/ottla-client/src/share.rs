@@ -120,7 +120,8 @@ impl<E: Env> ShareConsumer<E> {
     /// Creates a consumer. It joins its group when it subscribes.
     pub fn new(client: Client<E>, options: ShareConsumerOptions) -> ShareConsumer<E> {
         let (answer_sender, answers) = mpsc::unbounded_channel();
-        let (not_before, pause) = (client.env().now(), client.options().retry_backoff);
+        let not_before = client.env().now();
+        let pause = client.options().retry_backoff;
         ShareConsumer {
             lane: client.new_lane(),
             membership: ShareMembership::new(client.clone(), &options),
@@ -273,7 +274,8 @@ impl<E: Env> ShareConsumer<E> {
     pub async fn close(mut self) -> Vec<AckOutcome> {
         let outcomes = self.commit().await;
         // The end of a connection releases its records too, so a broker that is silent need not be waited for.
-        let (env, limit) = (self.client.env().clone(), self.options.fetch_max_wait + FAREWELL_MAX);
+        let env = self.client.env().clone();
+        let limit = self.options.fetch_max_wait + FAREWELL_MAX;
         let _ = env.timeout(limit, self.close_sessions()).await;
         let _ = env.timeout(FAREWELL_MAX, self.membership.leave()).await;
         outcomes
@@ -285,7 +287,8 @@ impl<E: Env> ShareConsumer<E> {
         match self.sessions.get_mut(&origin.broker).filter(|one| one.number == origin.session) {
             Some(session) => session.acks.push(origin.partition, queued),
             None => {
-                let (address, reason) = (format!("broker {}", origin.broker), LOCK_LOST.to_owned());
+                let address = format!("broker {}", origin.broker);
+                let reason = LOCK_LOST.to_owned();
                 self.outcomes.extend(queued.outcome(Err(Error::Disconnected { address, reason })));
             }
         }

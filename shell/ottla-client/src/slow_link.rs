@@ -25,7 +25,8 @@ impl<E: Env> Client<E> {
         let request = request(version);
         let mut call = pin!(connection.call_in_turn(&request, version, ANSWER_MAX, None));
         let limit = self.options().request_timeout;
-        let (mut arrived, mut silent_checks) = (connection.arrived_bytes(), 0);
+        let mut arrived = connection.arrived_bytes();
+        let mut silent_checks = 0;
         while silent_checks < CHECKS {
             if let Ok(answer) = self.env().timeout(limit / CHECKS, &mut call).await {
                 return answer;

@@ -58,7 +58,8 @@ impl BucketCounts {
 
     /// The upper bound of the bucket that contains the quantile `per_mille`, in thousandths. It is 0 if there are no values.
     pub fn quantile(&self, per_mille: u64) -> u64 {
-        let (rank, mut seen) = ((self.count() * per_mille).div_ceil(1000).max(1), 0);
+        let rank = (self.count() * per_mille).div_ceil(1000).max(1);
+        let mut seen = 0;
         let bucket = self.counts.iter().position(|count| {
             seen += count;
             seen >= rank

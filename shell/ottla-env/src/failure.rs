@@ -80,7 +80,8 @@ impl NodeFailure {
     }
 
     fn with_outer(outer: Option<NodeFailure>) -> NodeFailure {
-        let (is_failed, is_stopping) = (AtomicBool::new(false), AtomicBool::new(false));
+        let is_failed = AtomicBool::new(false);
+        let is_stopping = AtomicBool::new(false);
         let reason = watch::Sender::new(None);
         NodeFailure { shared: Arc::new(FailureState { is_failed, is_stopping, reason, outer }) }
     }

@@ -116,8 +116,8 @@ impl StatsHandle {
     /// `client` acts as this node. The thread surveys the groups with it.
     fn start(client: Client<OsEnv>, node_id: i32, monitor: &Arc<Monitor<OsEnv>>) -> StatsHandle {
         let env = client.env().clone();
-        let ((orders, queue), (publish, latest)) =
-            (mpsc::channel(1), watch::channel(Arc::default()));
+        let (orders, queue) = mpsc::channel(1);
+        let (publish, latest) = watch::channel(Arc::default());
         let is_outdated = Arc::default();
         let worker = StatsCollector {
             env: env.clone(),

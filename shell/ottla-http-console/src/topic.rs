@@ -190,7 +190,8 @@ async fn add_partitions(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
 }
 
 async fn change_setting(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<ConsoleChange> {
-    let (name, key) = (name_of(&call), form.required("name")?);
+    let name = name_of(&call);
+    let key = form.required("name")?;
     let command = ShellCommand::ottla("topic alter").arg(&name);
     let line = format!("{key}={}", form.text("value").trim());
     let (command, change, done) = if form.is_checked("unset") {

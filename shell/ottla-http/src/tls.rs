@@ -39,7 +39,8 @@ impl HttpsKeys {
             }
             Ok(())
         });
-        let (fault, mut last) = (renewed.err(), self.fault.lock());
+        let fault = renewed.err();
+        let mut last = self.fault.lock();
         if let Some(fault) = fault.as_ref().filter(|_| fault != *last) {
             tracing::warn!(
                 "changed TLS settings of HTTPS are refused, and the old ones stay: {fault}"

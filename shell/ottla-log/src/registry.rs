@@ -27,7 +27,8 @@ struct PartitionMaps<E: Env> {
 
 impl<E: Env> LogRegistry<E> {
     pub(crate) fn new(next_number: u64) -> LogRegistry<E> {
-        let (by_number, by_id) = (BTreeMap::new(), BTreeMap::new());
+        let by_number = BTreeMap::new();
+        let by_id = BTreeMap::new();
         LogRegistry { inner: RwLock::new(PartitionMaps { by_number, by_id, next_number }) }
     }
 

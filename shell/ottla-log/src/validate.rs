@@ -138,7 +138,8 @@ pub fn assign(
     first_offset: i64,
     leader_epoch: i32,
 ) -> i64 {
-    let (mut at, mut offset) = (0, first_offset);
+    let mut at = 0;
+    let mut offset = first_offset;
     for header in batches {
         let batch = &mut records[at..at + header.size_in_bytes()];
         set_base_offset(batch, offset);
@@ -158,7 +159,8 @@ fn check_batches(
     batches: &mut BatchHeaders,
     rules: &BatchRules<'_>,
 ) -> Result<Option<Bytes>, Rejection> {
-    let (mut at, mut rewritten) = (0, None::<BytesMut>);
+    let mut at = 0;
+    let mut rewritten = None::<BytesMut>;
     for header in batches {
         let range = at..at + header.size_in_bytes();
         at = range.end;
@@ -178,7 +180,8 @@ fn check_batches(
 /// Splits the bytes into batches and checks their sizes and CRCs. Like Kafka, ignores an incomplete batch at the end,
 /// and rejects bytes without a whole batch.
 fn whole_batches(records: &Bytes, rules: &BatchRules<'_>) -> Result<BatchHeaders, Rejection> {
-    let (mut found, mut at) = (BatchHeaders::new(), 0);
+    let mut found = BatchHeaders::new();
+    let mut at = 0;
     while at < records.len() {
         let rest = &records[at..];
         let header = match BatchHeader::parse(rest) {

@@ -53,9 +53,10 @@ impl AccessPlan {
         context: &MirrorContext<E>,
         copied: &BTreeSet<Str>,
     ) -> MirrorResult<AccessPlan> {
-        let (source, target) =
-            (Admin::new(context.source.clone()), Admin::new(context.target.clone()));
-        let (mut plan, all) = (AccessPlan::default(), AclFilter::default());
+        let source = Admin::new(context.source.clone());
+        let target = Admin::new(context.target.clone());
+        let mut plan = AccessPlan::default();
+        let all = AclFilter::default();
         if context.options.with_acls {
             let wanted = source.list_acls(&all).await.map_err(Source)?;
             let present = BTreeSet::from_iter(target.list_acls(&all).await.map_err(Target)?);
@@ -87,7 +88,8 @@ impl AccessPlan {
         for acls in self.acls.chunks(ACLS_MAX) {
             target.create_acls(acls).await.map_err(Target)?;
         }
-        let (acls, quotas) = (self.acls.len(), self.quotas.len());
+        let acls = self.acls.len();
+        let quotas = self.quotas.len();
         if acls + quotas > 0 {
             tracing::info!(acls, quotas, "the mirror has copied ACLs and quotas");
         }

@@ -182,7 +182,8 @@ async fn later_records<E: Env>(
     (route, map, foreign): (&CopyRoute, &OffsetMap, &ForeignOffsets),
     in_target: &PartitionLogs,
 ) -> Option<String> {
-    let (copy, log) = (&route.target, in_target.get(&route.target)?);
+    let copy = &route.target;
+    let log = in_target.get(&route.target)?;
     let mut gaps = foreign.within(&(map.first_target()?.max(log.start)..log.end));
     // The marker of the last transaction follows the last copy.
     let tail = map.last()?.target_end().max(log.start)..log.end;

@@ -90,7 +90,8 @@ impl SourceGroup {
             partitions,
             ..Default::default()
         };
-        let (group_id, topics) = (self.name.clone(), topics.into_iter().map(topic).collect());
+        let group_id = self.name.clone();
+        let topics = topics.into_iter().map(topic).collect();
         let request = OffsetCommitRequest { group_id, topics, ..Default::default() };
         let coordinator =
             Target::Broker(target.coordinator(CoordinatorKind::Group, &self.name).await?);
@@ -183,7 +184,8 @@ impl SourceGroup {
         let changes = Vec::from_iter(
             values.iter().map(|(key, value)| ConfigChange::Set(key.into(), value.into())),
         );
-        let (admin, group) = (Admin::new(target.clone()), Resource::Group(self.name.clone()));
+        let admin = Admin::new(target.clone());
+        let group = Resource::Group(self.name.clone());
         match admin.alter_configs(&group, &changes, true).await {
             Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => Ok(false),
             checked => checked.map(|()| true),

@@ -74,14 +74,16 @@ pub(crate) struct GroupMoves {
 type NotedOffsets = BTreeMap<i32, (i64, i64)>;
 
 pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>, state: &Str) -> Infallible {
-    let (mut translator, mut pause) = (GroupTranslator::new(state), GROUPS_EVERY);
+    let mut translator = GroupTranslator::new(state);
+    let mut pause = GROUPS_EVERY;
     for round in 0_u64.. {
         context.env.sleep(std::mem::replace(&mut pause, GROUPS_EVERY)).await;
         // The target may have lost or expired offsets that have not changed in the source.
         if round % ROUNDS_REMEMBERED == 0 {
             translator.settled.clear();
         }
-        let (is_target_up, began) = (context.progress.lock().totals.is_target_up, context.now());
+        let is_target_up = context.progress.lock().totals.is_target_up;
+        let began = context.now();
         if !is_target_up {
             continue;
         }
@@ -241,7 +243,8 @@ impl GroupTranslator {
         places: &[GroupPlace],
     ) -> MirrorResult<GroupMoves> {
         let in_target = group.offsets(&context.target).await.map_err(Target)?;
-        let (mut moves, mut noted) = (GroupMoves::default(), BTreeMap::new());
+        let mut moves = GroupMoves::default();
+        let mut noted = BTreeMap::new();
         for place in places {
             let at = &place.route.target;
             let noted =
@@ -342,7 +345,8 @@ pub(crate) fn places<E: Env>(
 ) -> Vec<GroupPlace> {
     let progress = context.progress.lock();
     let place = |(source, committed): (&TopicPartition, &Committed)| {
-        let (partition, offset) = (progress.partitions.get(source)?, committed.offset);
+        let partition = progress.partitions.get(source)?;
+        let offset = committed.offset;
         Some(GroupPlace {
             route: Arc::clone(&partition.route),
             offset,

@@ -70,7 +70,8 @@ async fn inspect<E: Env>(context: &MirrorContext<E>, verifies: bool) -> MirrorRe
     if state.is_some() {
         notes.catch_up(&context.target).await.map_err(Target)?;
     }
-    let (lines, copied) = (Vec::new(), BTreeSet::new());
+    let lines = Vec::new();
+    let copied = BTreeSet::new();
     let mut inspection = MirrorInspection {
         context,
         verifies,
@@ -130,7 +131,8 @@ impl<E: Env> MirrorInspection<'_, E> {
     }
 
     async fn schemas(&mut self) -> MirrorResult {
-        let (context, all) = (self.context, ("schema", "*"));
+        let context = self.context;
+        let all = ("schema", "*");
         if context.options.without_schemas {
             self.add(LeftOut, all, "the schemas are turned off");
             return Ok(());
@@ -147,8 +149,8 @@ impl<E: Env> MirrorInspection<'_, E> {
             self.add(LeftOut, all, format!("the source has no topic {SCHEMAS}"));
         }
         for (subject, (versions, lacking)) in &plan.subjects {
-            let (thing, versions) =
-                (("schema", subject.as_str()), counted(*versions as u64, "version"));
+            let thing = ("schema", subject.as_str());
+            let versions = counted(*versions as u64, "version");
             match lacking {
                 0 => self.add(MirrorVerdict::Ok, thing, versions),
                 _ if self.verifies => {

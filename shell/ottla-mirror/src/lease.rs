@@ -30,7 +30,8 @@ struct OwnerHeartbeat {
 /// expire.
 pub(crate) async fn stand_by<E: Env>(context: &MirrorContext<E>, state: &Str, is_start: bool) {
     let mut notes = StateTable::new(state, NOTES);
-    let (mut last, mut heard_at) = (None::<String>, context.now());
+    let mut last = None::<String>;
+    let mut heard_at = context.now();
     loop {
         match look(context, &mut notes).await {
             Err(error) => {
@@ -108,7 +109,8 @@ pub(crate) fn heartbeat<E: Env>(context: &MirrorContext<E>) -> StateEntry {
 
 /// Lets another node take over at once.
 pub(crate) async fn release<E: Env>(context: &MirrorContext<E>, state: &Str) {
-    let (mut notes, gone) = (StateTable::new(state, NOTES), [(ALIVE.to_owned(), None)]);
+    let mut notes = StateTable::new(state, NOTES);
+    let gone = [(ALIVE.to_owned(), None)];
     if std::mem::take(&mut context.progress.lock().is_owner) {
         let _silence_tells_too =
             context.env.timeout(RELEASE_MAX, notes.put(&context.target, &gone)).await;

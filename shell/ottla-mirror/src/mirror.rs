@@ -37,8 +37,10 @@ impl Mirror {
     /// Starts to copy. Neither cluster has to be reachable yet. The options must have passed [`MirrorOptions::check`].
     pub fn start<E: Env>(source: Client<E>, target: Client<E>, options: MirrorOptions) -> Mirror {
         let context = Arc::new(MirrorContext::new(source, target, options));
-        let (env, progress) = (context.env.clone(), context.progress.clone());
-        let ((stop, mut stopping), (report, ended)) = (watch::channel(false), oneshot::channel());
+        let env = context.env.clone();
+        let progress = context.progress.clone();
+        let (stop, mut stopping) = watch::channel(false);
+        let (report, ended) = oneshot::channel();
         let task = env.spawn("mirror", async move {
             let running = Box::pin(run(&context, stopping.clone()));
             let overdue = async {
@@ -93,7 +95,8 @@ async fn run<E: Env>(context: &Arc<MirrorContext<E>>, stop: watch::Receiver<bool
 }
 
 fn announce<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> MirrorResult {
-    let (name, options) = (context.name(), &context.options);
+    let name = context.name();
+    let options = &context.options;
     if options.until_caught_up {
         // Fail at once for a topic name that is wrong or denied, and not only after a whole copy.
         if let Some(error) = view.hidden.values().find(|error| !error.is_retriable()) {
@@ -121,8 +124,11 @@ async fn take_turns<E: Env>(
     views: &watch::Receiver<Arc<SourceView>>,
     stop: &watch::Receiver<bool>,
 ) -> MirrorResult {
-    let (name, is_node) = (context.name(), context.options.node_id.is_some());
-    let (state, mut stopping, mut is_start) = (state_topic(&name), stop.clone(), true);
+    let name = context.name();
+    let is_node = context.options.node_id.is_some();
+    let state = state_topic(&name);
+    let mut stopping = stop.clone();
+    let mut is_start = true;
     loop {
         if is_node {
             tokio::select! {
@@ -193,7 +199,8 @@ async fn meet_source<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Arc<Sou
 }
 
 async fn copy<E: Env>(mut instance: MirrorInstance<E>) -> MirrorResult {
-    let (context, mut pause) = (Arc::clone(&instance.context), PAUSE_MIN);
+    let context = Arc::clone(&instance.context);
+    let mut pause = PAUSE_MIN;
     loop {
         let began = context.now();
         let ended = match instance.open().await {

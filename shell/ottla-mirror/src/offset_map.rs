@@ -85,7 +85,8 @@ impl OffsetMap {
     /// The gap around `source`, if its translation may not be exact.
     pub(crate) fn forgotten_at(&self, source: i64) -> Option<ForgottenRuns> {
         let at = self.0.partition_point(|run| run.source <= source);
-        let (before, after) = (self.0.get(at.checked_sub(1)?)?, self.0.get(at)?);
+        let before = self.0.get(at.checked_sub(1)?)?;
+        let after = self.0.get(at)?;
         let gap = ForgottenRuns {
             source: before.source.saturating_add(before.count)..after.source,
             target: before.target_end()..after.target,
@@ -96,7 +97,8 @@ impl OffsetMap {
     /// Drops the run whose removal leaves the smallest gap, relative to its distance from `end`.
     fn forget_one(&mut self, end: i64) {
         let harm = |at: &usize| {
-            let (before, after) = (self.0[at - 1].source as f64, self.0[at + 1].source as f64);
+            let before = self.0[at - 1].source as f64;
+            let after = self.0[at + 1].source as f64;
             (after - before) / (end as f64 - after + 1.0)
         };
         if let Some(at) = (1..self.0.len() - 1).min_by(|a, b| harm(a).total_cmp(&harm(b))) {
@@ -139,8 +141,10 @@ mod tests {
 
     #[test]
     fn a_translation_is_never_ahead_and_repeats_less_than_the_lag() {
-        let (mut map, mut copies) = (OffsetMap::default(), Vec::new());
-        let (mut source, mut target) = (5, 100);
+        let mut map = OffsetMap::default();
+        let mut copies = Vec::new();
+        let mut source = 5;
+        let mut target = 100;
         for step in 0..5000 {
             let count = 1 + step * 7 % 13;
             map.push(OffsetRun { source, target, count });

@@ -111,7 +111,8 @@ impl RoutePlanner {
             pairs.retain(|(source, _)| source.name != name);
             self.hold(context, Obstacle::Topic(name), reason);
         }
-        let (mut routes, mut news) = (Vec::new(), Vec::new());
+        let mut routes = Vec::new();
+        let mut news = Vec::new();
         let reviews = settings::review(context, &pairs, (notes, book)).await?;
         for ((source, copy), review) in pairs.iter().zip(reviews) {
             let obstacle = Obstacle::Settings(source.name.clone());
@@ -256,11 +257,13 @@ impl RoutePlanner {
         (notes, book): (&StateTable, &PositionBook),
     ) -> Vec<StateEntry> {
         let ids = TargetTopicIds::new(target);
-        let (known, mut changes) = (std::mem::take(&mut self.looping), Vec::new());
+        let known = std::mem::take(&mut self.looping);
+        let mut changes = Vec::new();
         for topic in &view.topics {
-            let (name, origins) =
-                (context.options.target_name(&topic.name), self.upstream.origins(topic));
-            let (key, original) = (origin_key(&name), ids.original(topic, &origins, &name));
+            let name = context.options.target_name(&topic.name);
+            let origins = self.upstream.origins(topic);
+            let key = origin_key(&name);
+            let original = ids.original(topic, &origins, &name);
             let note = notes.entries.get(&key);
             if let Some(original) = original {
                 if !known.contains_key(&topic.name) {

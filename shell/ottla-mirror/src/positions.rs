@@ -82,7 +82,8 @@ impl PositionBook {
 
     /// The position and the map of a route. Both begin anew if one of its topics was created again.
     pub(crate) fn open(&mut self, route: &CopyRoute) -> (SourcePosition, CommittedCopy) {
-        let (key, target_id) = (route.key(), route.target_id.to_string());
+        let key = route.key();
+        let target_id = route.target_id.to_string();
         let recreated = match self.copies.get(&key) {
             Some(copy) if copy.saved.target_id == target_id => {
                 return (copy.saved.position, copy.shown());
@@ -95,7 +96,8 @@ impl PositionBook {
                 "topic \"{topic}\" was deleted and created again in the {side}; the mirror copies from the beginning"
             );
         }
-        let (position, foreign) = (SourcePosition::UNKNOWN, ForeignOffsets::default());
+        let position = SourcePosition::UNKNOWN;
+        let foreign = ForeignOffsets::default();
         let saved = SavedPosition { target_id, position, last: None, written_to: None, foreign };
         let copy = PartitionCopy::new(saved, OffsetMap::default(), true);
         let shown = copy.shown();
@@ -232,7 +234,8 @@ impl PositionBook {
         if self.copies.contains_key(&route.key()) {
             return None;
         }
-        let (start, target_id) = (key_start(route), route.target_id.to_string());
+        let start = key_start(route);
+        let target_id = route.target_id.to_string();
         let mut earlier =
             self.copies.range(start.clone()..).take_while(|(key, _)| key.starts_with(&start));
         earlier.any(|(_, copy)| copy.saved.target_id == target_id).then(|| {
@@ -292,8 +295,8 @@ mod tests {
             ("position/t/0/AAAAAAAAAAAAAAAAAAAAAA", position),
             ("offsets/t/0/AAAAAAAAAAAAAAAAAAAAAA", "[[0,0,10]]"),
         ];
-        let (route, entries) =
-            (route(), stored.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let route = route();
+        let entries = stored.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let mut book = PositionBook::load(&entries.into()).unwrap();
         // The gap before the first batch holds only a transaction marker. The gap before the second holds another producer's
         // records.
@@ -309,7 +312,8 @@ mod tests {
 
     #[test]
     fn a_loss_in_the_target_is_counted_and_no_group_skips_the_copies_before_it() {
-        let (route, mut book) = (route(), PositionBook::default());
+        let route = route();
+        let mut book = PositionBook::default();
         book.open(&route);
         assert_eq!(book.advance(&route, &[[0, 0, 10].into()], SourcePosition::at(10)), 0);
         assert_eq!(book.advance(&route, &[[10, 6, 5].into()], SourcePosition::at(15)), 4);

@@ -10,7 +10,8 @@ use crate::progress::{MirrorProgress, MirrorSide};
 impl MirrorProgress {
     /// All that a person must know about. A mirror that works, or stands by, has none.
     pub fn problems(&self, now: MonoTime) -> Vec<NodeFinding> {
-        let (state, mut found) = (self.lock(), Vec::new());
+        let state = self.lock();
+        let mut found = Vec::new();
         let mut add = |problem: &str, place: String| {
             found.push(NodeFinding { problem: problem.to_owned(), place });
         };

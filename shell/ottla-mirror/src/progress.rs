@@ -283,7 +283,8 @@ impl ProgressState {
 
     pub(crate) fn note_down(&mut self, side: MirrorSide, reason: &dyn ToString, now: MonoTime) {
         self.set_up(side, false);
-        let (outage, reason) = (&mut self.outages[side as usize], reason.to_string());
+        let outage = &mut self.outages[side as usize];
+        let reason = reason.to_string();
         let logged = outage.as_ref().map(|(_, at)| *at).filter(|at| now.since(*at) < REMIND_EVERY);
         if logged.is_none() {
             tracing::warn!("the mirror waits for its {}: {reason}", side.name());

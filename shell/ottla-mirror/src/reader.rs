@@ -55,7 +55,8 @@ pub(crate) struct SourceCursor {
 impl<E: Env> LeaderReader<E> {
     /// Runs until the session has gone.
     pub(crate) async fn run(mut self, session: mpsc::Sender<Vec<Parcel>>) {
-        let (mut bytes_max, mut pause) = (FETCH_BYTES_MIN, Duration::ZERO);
+        let mut bytes_max = FETCH_BYTES_MIN;
+        let mut pause = Duration::ZERO;
         loop {
             if !pause.is_zero() {
                 self.context.env.sleep(pause).await;
@@ -156,7 +157,8 @@ impl<E: Env> LeaderReader<E> {
         }
         let mut parcels = Vec::new();
         for cursor in &mut self.cursors {
-            let (source, id) = (&cursor.route.source, cursor.route.source_id.as_u128());
+            let source = &cursor.route.source;
+            let id = cursor.route.source_id.as_u128();
             let by_id = answers.get(&("", id, source.partition));
             let answer =
                 by_id.or(answers.get(&(source.topic.as_str(), 0, source.partition))).copied();

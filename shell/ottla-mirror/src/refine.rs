@@ -69,7 +69,9 @@ async fn find_copy<E: Env>(
     (next, mut read): (&Record, BTreeMap<u64, usize>),
 ) -> Result<Option<i64>> {
     let offsets = skip_older(target, of, offsets, times.start).await?;
-    let (mut reached, wanted, mut is_older) = (offsets.start, digest(next), true);
+    let mut reached = offsets.start;
+    let wanted = digest(next);
+    let mut is_older = true;
     let mut copies = RecordWalk::new(target, of, offsets);
     while let Some(record) = copies.next().await? {
         let found = digest(&record);

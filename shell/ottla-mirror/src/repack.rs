@@ -139,7 +139,8 @@ impl BatchPacker {
         batch: Bytes,
         next: SourcePosition,
     ) -> Result<(), BatchError> {
-        let (codec, count) = (header.compression()?, i64::from(header.records_count));
+        let codec = header.compression()?;
+        let count = i64::from(header.records_count);
         let least = if codec == Compression::None { PLAIN_BYTES_MIN } else { PACKED_BYTES_MIN };
         let is_whole = header.base_offset >= self.position.offset
             && count == i64::from(header.last_offset_delta) + 1;

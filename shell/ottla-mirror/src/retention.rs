@@ -23,7 +23,8 @@ pub(crate) fn judge(
     earlier: Option<&SettingValues>,
     may_change: impl Fn(&str) -> bool,
 ) -> SettingsVerdict {
-    let (wanted, mut values) = (followed(source), target.values.clone());
+    let wanted = followed(source);
+    let mut values = target.values.clone();
     let mut verdict = SettingsVerdict::default();
     for key in FOLLOWED {
         let (Some(new), Some(old)) = (wanted.get(key), values.get(key)) else { continue };

@@ -34,7 +34,8 @@ pub(crate) struct Parcel {
 /// Removes and returns the first parcels, up to `bytes_max` in total, and splits the last of them if necessary. It always takes at
 /// least one batch.
 pub(crate) fn take_slice(waiting: &mut VecDeque<Parcel>, bytes_max: usize) -> Vec<Parcel> {
-    let (mut slice, mut bytes) = (Vec::new(), 0);
+    let mut slice = Vec::new();
+    let mut bytes = 0;
     while let Some(mut parcel) = waiting.pop_front() {
         let fits = |batch: &&OutgoingBatch| {
             let is_first = bytes == 0;

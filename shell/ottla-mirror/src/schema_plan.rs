@@ -133,7 +133,8 @@ impl SchemaTable {
     }
 
     fn record(&self, keytype: &str, subject: &str, version: i32) -> Option<&RegistryRecord> {
-        let (keytype, subject) = (keytype.to_owned(), Some(subject.to_owned()));
+        let keytype = keytype.to_owned();
+        let subject = Some(subject.to_owned());
         self.records.get(&SchemaRecordKey { keytype, subject, version })
     }
 
@@ -146,8 +147,10 @@ impl SchemaTable {
         let copied = &users.topics;
         let all = self.versions().map(|one| ((one.subject.clone(), one.version), one));
         let all = BTreeMap::from_iter(all);
-        let (mut wanted, mut left_out) = (BTreeMap::new(), BTreeSet::new());
-        let (mut unfollowed, mut referred) = (Vec::new(), BTreeSet::new());
+        let mut wanted = BTreeMap::new();
+        let mut left_out = BTreeSet::new();
+        let mut unfollowed = Vec::new();
+        let mut referred = BTreeSet::new();
         for original in all.values() {
             let Some(subject) = place(&original.subject, options, copied) else {
                 left_out.insert(original.subject.clone());
@@ -198,7 +201,8 @@ impl SchemaTable {
 
 /// The name of a subject in the target, if it is copied.
 fn place(subject: &Subject, options: &MirrorOptions, copied: &BTreeSet<Str>) -> Option<Subject> {
-    let (topic, prefix) = (topic_of(subject), &options.prefix);
+    let topic = topic_of(subject);
+    let prefix = &options.prefix;
     match topic {
         // Add the prefix only to subjects of topics that are really copied. Two mirrors in opposite directions would otherwise keep
         // adding prefixes to each other's subjects.
@@ -221,12 +225,15 @@ impl SchemaPlan {
         wanted: &[WantedVersion],
         target: &SchemaTable,
     ) -> Self {
-        let (mut plan, present) = (SchemaPlan::default(), Vec::from_iter(target.versions()));
+        let mut plan = SchemaPlan::default();
+        let present = Vec::from_iter(target.versions());
         let by_id = present.iter().map(|one| ((one.subject.context(), one.id), one));
         let by_name = present.iter().map(|one| ((&one.subject, one.version), one));
-        let (by_id, by_name) = (BTreeMap::from_iter(by_id), BTreeMap::from_iter(by_name));
+        let by_id = BTreeMap::from_iter(by_id);
+        let by_name = BTreeMap::from_iter(by_name);
         let clash = |one: &WantedVersion| {
-            let (id, version) = (one.original.id, one.original.version);
+            let id = one.original.id;
+            let version = one.original.version;
             let holder = by_id.get(&(one.subject.context(), id)).copied();
             conflict(one, holder, by_name.get(&(&one.subject, version)).copied())
         };
@@ -240,7 +247,8 @@ impl SchemaPlan {
         }
         let mut contexts = BTreeSet::new();
         for one in wanted.iter().filter(|one| !refused.contains(&one.subject)) {
-            let (before, context) = (plan.records.len(), one.subject.context());
+            let before = plan.records.len();
+            let context = one.subject.context();
             if contexts.insert(context) && target.record(CONTEXT, context, 0).is_none() {
                 plan.records.extend(source.record(CONTEXT, context, 0).cloned());
             }
@@ -268,7 +276,8 @@ impl SchemaPlan {
         known: Option<&SubjectVersion>,
         (source, target): (&SchemaTable, &SchemaTable),
     ) {
-        let (name, version) = (Value::from(subject.as_str()), original.version);
+        let name = Value::from(subject.as_str());
+        let version = original.version;
         let renamed = ("subject", name.clone());
         let is_first = !self.subjects.contains_key(subject);
         let revives =

@@ -248,7 +248,8 @@ impl SchemaCopier {
         context: &MirrorContext<E>,
         plan: &SchemaPlan,
     ) -> Result<()> {
-        let (target, partition) = (&context.target, TopicPartition::new(SCHEMAS, 0));
+        let target = &context.target;
+        let partition = TopicPartition::new(SCHEMAS, 0);
         topics::prepare_own(context, &partition.topic, 1, &[(POLICY, "compact")]).await?;
         check_writable(target).await?;
         let mut rest = &plan.records[..];
@@ -316,7 +317,8 @@ impl SchemaLog {
         client: &Client<E>,
         near: Target,
     ) -> Result<Vec<RegistryRecord>> {
-        let (id, partition) = (find(client, near).await?, TopicPartition::new(SCHEMAS, 0));
+        let id = find(client, near).await?;
+        let partition = TopicPartition::new(SCHEMAS, 0);
         let end = match id {
             Some(_) => {
                 offset(client, &partition, OffsetSpec::Latest, Isolation::ReadCommitted).await?
@@ -326,7 +328,8 @@ impl SchemaLog {
         if id != self.id || end < self.next {
             *self = SchemaLog { id, ..SchemaLog::default() };
         }
-        let (mut walk, mut new) = (RecordWalk::new(client, &partition, self.next..end), Vec::new());
+        let mut walk = RecordWalk::new(client, &partition, self.next..end);
+        let mut new = Vec::new();
         while let Some(record) = walk.next().await? {
             let key = record.key.map(Vec::from).unwrap_or_default();
             new.push((record.offset, RegistryRecord { key, value: record.value.map(Vec::from) }));

@@ -76,7 +76,8 @@ impl<E: Env> MirrorInstance<E> {
     /// Fences all earlier sessions, and reads their positions.
     pub(crate) async fn open(&mut self) -> MirrorResult<MirrorSession<'_, E>> {
         let context = Arc::clone(&self.context);
-        let (target, topic) = (&context.target, state_topic(&self.name));
+        let target = &context.target;
+        let topic = state_topic(&self.name);
         topics::prepare_state(&context, &topic).await.map_err(Target)?;
         let mut notes = StateTable::new(&topic, NOTES);
         notes.catch_up(target).await.map_err(Target)?;
@@ -141,9 +142,11 @@ impl<E: Env> MirrorSession<'_, E> {
         self.read_gaps().await;
         let env = self.context.env.clone();
         let mut review_at = next_review(&env, Duration::ZERO);
-        let (mut commit_at, mut commit_after) = (None::<MonoTime>, COMMIT_AFTER_MIN);
+        let mut commit_at = None::<MonoTime>;
+        let mut commit_after = COMMIT_AFTER_MIN;
         while !*self.instance.stop.borrow() && !self.has_reached_goals() {
-            let (now, paced_until) = (env.now(), self.instance.paced_until);
+            let now = env.now();
+            let paced_until = self.instance.paced_until;
             if commit_at.is_some_and(|at| at <= now.max(paced_until)) {
                 self.commit(false).await?;
                 // On a slow link, longer transactions spread the round trips of a commit over more records.
@@ -273,7 +276,8 @@ impl<E: Env> MirrorSession<'_, E> {
             Err(failure) => return Err(self.refused(&parcels, failure)),
         };
         for Parcel { route, batches, next } in &parcels {
-            let (mut runs, mut places) = (Vec::new(), Vec::new());
+            let mut runs = Vec::new();
+            let mut places = Vec::new();
             for (batch, base) in batches.iter().zip(&mut bases) {
                 runs.extend(
                     batch.runs.iter().map(|run| OffsetRun { target: base + run.target, ..*run }),

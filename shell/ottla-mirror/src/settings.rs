@@ -58,7 +58,8 @@ async fn review_one<E: Env>(
     sides: (&DescribedSettings, &DescribedSettings),
     (notes, book): (&StateTable, &PositionBook),
 ) -> Result<SettingsReview> {
-    let (key, mut current) = (format!("settings/{}", copy.name), retention::followed(sides.0));
+    let key = format!("settings/{}", copy.name);
+    let mut current = retention::followed(sides.0);
     current.insert(SOURCE_ID.to_owned(), source.id.to_string());
     let noted = notes.entries.get(&key).and_then(|text| serde_json::from_str(text).ok());
     // Ignore the noted settings if the source topic was recreated. A topic that a client has auto-created has only defaults, and

@@ -30,7 +30,8 @@ impl ShareStarts {
         let ends =
             offsets(source, partitions, OffsetSpec::Latest, Isolation::ReadCommitted).await?;
         let states = Admin::new(source.clone()).share_group_offsets(group).await?;
-        let (mut found, mut doubtful) = (ShareStarts::default(), Vec::new());
+        let mut found = ShareStarts::default();
+        let mut doubtful = Vec::new();
         let cluster = source.cluster();
         for (at, end) in ends {
             let Some((start, lag)) = states.get(&at).and_then(|one| Some((one.start?, one.lag)))

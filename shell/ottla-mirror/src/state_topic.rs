@@ -119,7 +119,8 @@ pub(crate) async fn produce<E: Env>(
     to: &TopicPartition,
     batch: Bytes,
 ) -> Result<()> {
-    let (name, index) = (to.topic.clone(), to.partition);
+    let name = to.topic.clone();
+    let index = to.partition;
     let partition_data =
         vec![PartitionProduceData { index, records: Some(batch), ..Default::default() }];
     let request = ProduceRequest {

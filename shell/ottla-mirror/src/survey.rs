@@ -42,7 +42,8 @@ impl SourceView {
         context: &MirrorContext<E>,
         earlier: Option<&SourceView>,
     ) -> Result<Arc<SourceView>> {
-        let (options, mut cluster) = (&context.options, context.source.metadata(None).await?);
+        let options = &context.options;
+        let mut cluster = context.source.metadata(None).await?;
         let known = earlier
             .iter()
             .flat_map(|view| view.topics.iter().map(|one| &one.name).chain(view.hidden.keys()));
@@ -144,7 +145,8 @@ pub(crate) async fn watch_topics<E: Env>(
         context.env.sleep(TOPICS_PAUSE_MIN).await;
         let due = std::mem::replace(&mut pause, TOPICS_EVERY);
         let _due = context.env.timeout(due, context.outdated.notified()).await;
-        let (earlier, began) = (Arc::clone(&views.borrow()), context.now());
+        let earlier = Arc::clone(&views.borrow());
+        let began = context.now();
         match SourceView::look(context, Some(&earlier)).await {
             Ok(view) => {
                 context.progress.lock().note_up(MirrorSide::Source);
@@ -168,7 +170,8 @@ pub(crate) async fn watch_ends<E: Env>(
     let mut pause = ENDS_EVERY;
     loop {
         context.env.sleep(std::mem::replace(&mut pause, ENDS_EVERY)).await;
-        let (view, began) = (Arc::clone(&views.borrow()), context.now());
+        let view = Arc::clone(&views.borrow());
+        let began = context.now();
         let looked = look_at_ends(context, &view).await.and_then(|()| check_leaders(&view));
         let mut progress = context.progress.lock();
         match looked {
@@ -209,7 +212,8 @@ async fn look_at_ends<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> 
         )
     };
     let partitions: Vec<_> = routes.iter().map(|(route, _)| route.source.clone()).collect();
-    let (source, now) = (&context.source, context.now());
+    let source = &context.source;
+    let now = context.now();
     // Records after an open transaction are acknowledged too, and the target lacks them. So use the high watermark.
     let ends = offsets(source, &partitions, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
     // While the target is up, the readers detect lost records, because only they know which records are in flight.
@@ -237,7 +241,8 @@ async fn look_at_transactions<E: Env>(
     served: &[TopicPartition],
 ) -> Result<()> {
     let late = {
-        let (progress, now) = (context.progress.lock(), context.now());
+        let progress = context.progress.lock();
+        let now = context.now();
         let is_late = |source: &&TopicPartition| {
             let partition = progress.partitions.get(source).filter(|one| one.lag() > Some(0));
             partition.is_some_and(|one| now.since(one.complete_at) > TRANSACTION_USUAL_MAX)
@@ -258,7 +263,8 @@ async fn look_at_held<E: Env>(context: &MirrorContext<E>, view: &SourceView) -> 
     held.retain(|source, _| view.topic(&source.topic).is_some());
     let partitions = Vec::from_iter(held.keys().cloned());
     let find = |spec| offsets(&context.source, &partitions, spec, Isolation::ReadUncommitted);
-    let (starts, ends) = (find(OffsetSpec::Earliest).await?, find(OffsetSpec::Latest).await?);
+    let starts = find(OffsetSpec::Earliest).await?;
+    let ends = find(OffsetSpec::Latest).await?;
     let lag = |(source, (position, _)): (&TopicPartition, &(i64, _))| {
         u64::try_from(ends.get(source)? - position.max(starts.get(source)?)).ok()
     };

@@ -20,9 +20,12 @@ pub(crate) async fn prepare<E: Env>(
     target: &Cluster,
 ) -> MirrorResult<Vec<MirrorResult<Topic>>> {
     let name_of = |source: &Topic| context.options.target_name(&source.name);
-    let (mut faults, mut awaited, mut missing) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let mut faults = BTreeMap::new();
+    let mut awaited = BTreeMap::new();
+    let mut missing = Vec::new();
     for source in sources {
-        let (name, count) = (name_of(source), source.partitions.len());
+        let name = name_of(source);
+        let count = source.partitions.len();
         match find(target, &name) {
             Ok(Some(copy)) if copy.partitions.len() >= count => continue,
             Ok(Some(_)) => faults.extend(grow(context, &name, count).await.err().map(of(&name))),

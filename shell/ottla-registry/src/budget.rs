@@ -69,7 +69,8 @@ impl ParseBudget {
 
 impl ParseGate for WorkGate {
     fn enter(&self, ParseDemand { bytes, is_stored }: ParseDemand) -> Result<(), RegistryError> {
-        let (budget, kind) = (&self.budget, usize::from(is_stored));
+        let budget = &self.budget;
+        let kind = usize::from(is_stored);
         if !is_stored && bytes > budget.new_bytes_max {
             return Err(RegistryCode::TooLarge.because(format!(
                 "The schema needs about {} MiB to parse, and the limit is {}. Split it, or raise ottla.memory.budget",

@@ -245,7 +245,8 @@ fn from_life(life: log_life::LogLifeOutcome) -> ScenarioReport {
 
 /// The command that repeats one seed.
 pub fn replay(seed: u64, plan: &RunPlan) -> String {
-    let (scenario, flush) = (plan.scenario.arguments(), plan.flush.name());
+    let scenario = plan.scenario.arguments();
+    let flush = plan.flush.name();
     format!("cargo run -p ottla-sim -- run --height {scenario} --flush {flush} --seed {seed}")
 }
 

@@ -145,7 +145,8 @@ impl<E: Env> RawConnection<E> {
         let header_version = R::KEY.response_header_version(sent.version);
         let header = ResponseHeader::decode(&mut decoder, header_version).map_err(wrong)?;
         if header.correlation_id != sent.correlation {
-            let (got, expected) = (header.correlation_id, sent.correlation);
+            let got = header.correlation_id;
+            let expected = sent.correlation;
             return Err(WireError::InvalidResponse(format!(
                 "response {got} to request {expected}"
             )));

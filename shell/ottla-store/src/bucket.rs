@@ -134,7 +134,8 @@ struct CloudUpload {
 
 impl StoreUpload for CloudUpload {
     fn put_part(&mut self, bytes: Bytes) -> StoreCall<'static, ()> {
-        let (part, words) = (self.parts.put_part(bytes.into()), self.words.clone());
+        let part = self.parts.put_part(bytes.into());
+        let words = self.words.clone();
         Box::pin(async move { part.await.map_err(|error| words.of(&error)) })
     }
 

@@ -98,7 +98,8 @@ impl tower_service::Service<Uri> for StoreDialer {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let (connecting, tls) = (self.tcp.call(uri.clone()), self.tls.clone());
+        let connecting = self.tcp.call(uri.clone());
+        let tls = self.tls.clone();
         Box::pin(async move {
             let socket = connecting.await?.into_inner();
             let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);

@@ -38,7 +38,8 @@ impl ServerTls {
         let identities = settings.identities()?.ok_or(
             "TLS needs a key and a certificate; set ssl.keystore.location (`ottla cert dev` makes one for tests)",
         )?;
-        let (mut subjects, mut hosts) = (BTreeMap::new(), BTreeSet::new());
+        let mut subjects = BTreeMap::new();
+        let mut hosts = BTreeSet::new();
         for identity in identities.all() {
             let own = name::parse(&identity.cert[0])?;
             let end_ms = subjects.entry(name::subject(&own)?).or_insert(i64::MIN);

@@ -55,7 +55,8 @@ impl TlsSession {
         SCRATCH.with_borrow_mut(|scratch| {
             // Read at most `room` bytes. Then less than one TLS record remains undelivered, and rustls can buffer that much.
             let length = read(&mut scratch[..room.min(STEP_BYTES)])?;
-            let (mut rest, mut taken) = (&scratch[..length], 0);
+            let mut rest = &scratch[..length];
+            let mut taken = 0;
             while !rest.is_empty() && self.connection.read_tls(&mut rest)? > 0 {
                 let processed = self.connection.process_new_packets();
                 processed.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;

@@ -111,7 +111,8 @@ impl TlsSettings {
             ));
         }
         let texts: Vec<&str> = inline.iter().filter_map(|key| self.get(key)).collect();
-        let (location, origin) = (format!("{prefix}.location"), inline.join(" and "));
+        let location = format!("{prefix}.location");
+        let origin = inline.join(" and ");
         match self.get(&location) {
             None if texts.is_empty() => Ok(None),
             None if texts.len() < inline.len() => Err(format!("set both {origin}")),

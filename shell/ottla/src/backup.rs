@@ -105,7 +105,8 @@ async fn create(env: &OsEnv, flags: &CreateBackup) -> BackupOutcome {
 
 fn report_created(created: &CreatedPoint) {
     let CreatedPoint { head, pause, .. } = created;
-    let (all, added) = (size(head.bytes), size(head.added_bytes));
+    let all = size(head.bytes);
+    let added = size(head.added_bytes);
     let mut line = format!(
         "{}: {}, {all}, of which {added} are new",
         named(head),
@@ -171,7 +172,8 @@ async fn list(vault: &BackupVault<OsEnv>, format: Format) -> BackupOutcome {
             (!head.has_all_settings).then(|| "no users".to_owned()),
         ];
         let notes = Vec::from_iter(notes.into_iter().flatten()).join(", ");
-        let (number, topics) = (head.number.to_string(), head.topics.to_string());
+        let number = head.number.to_string();
+        let topics = head.topics.to_string();
         rows.add_row([
             number,
             utc(head.time_ms),

@@ -9,7 +9,8 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 
 /// The lines for the log. `bound` has the name and the address of each listener.
 pub(crate) fn warnings(config: &BrokerConfig, bound: &[(String, SocketAddr)]) -> Vec<String> {
-    let (mut lines, mut open) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut open = Vec::new();
     let is_asked = config.layers.set_value(CLIENT_AUTH).is_some_and(|value| value.trim() != "none");
     for (name, address) in bound {
         let Some(listener) = config.listeners.iter().find(|one| one.name == *name) else {

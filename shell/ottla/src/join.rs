@@ -54,7 +54,8 @@ pub(crate) fn settings(
 ) -> Result<(Vec<Setting>, JoinState), Vec<String>> {
     let folder = data_dir(given);
     let folder = Path::new(&folder);
-    let (path, tentative) = (folder.join(FILE), folder.join(TENTATIVE));
+    let path = folder.join(FILE);
+    let tentative = folder.join(TENTATIVE);
     let disk = os::OsDisk;
     let there = |path: &Path| {
         let found = disk.try_exists(path).map_err(|error| failed("look at", path, error));

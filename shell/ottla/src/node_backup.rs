@@ -51,7 +51,8 @@ impl NodeBackup {
     pub(crate) fn start(self, broker: &Broker<OsEnv>) -> RunningBackup {
         let NodeBackup { vault, every, keep, node_id } = self;
         let client = ottla_on_os::client_of(&broker.callers(), &HttpCaller::node());
-        let (env, usual) = (client.env().clone(), BackupOptions::default());
+        let env = client.env().clone();
+        let usual = BackupOptions::default();
         // The backup may use an eighth of the node's memory budget: half of the quarter that `memory_bytes` returns.
         let memory_bytes = (broker.callers().memory_bytes() / 2).min(usual.memory_bytes);
         let options = BackupOptions { keep, memory_bytes, ..usual };

@@ -130,9 +130,11 @@ fn retry<T, E>(attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
 /// Reads a topic to its end, and checks that all acknowledged records are there and none of another topic. Retries,
 /// because a new leader may not know at once which records are committed.
 fn verify(brokers: &[String], topic: &ChurnTopic) -> Result<(), String> {
-    let (name, own) = (topic.name, topic.prefix());
+    let name = topic.name;
+    let own = topic.prefix();
     for (partition, acknowledged) in &topic.acknowledged {
-        let (mut at, mut found) = (0, Vec::new());
+        let mut at = 0;
+        let mut found = Vec::new();
         let read: WireResult<()> = retry(|| {
             at += 1;
             let leader = topic.leader(*partition, &brokers[at % brokers.len()], brokers)?;

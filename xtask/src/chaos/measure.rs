@@ -41,7 +41,8 @@ pub(crate) fn run(
     println!("{} partitions after {} ms", options.partitions, begin.elapsed().as_millis());
     let mut drivers = Drivers::start(&options.run, &[LOADED], &cluster.bootstrap(), folder)?;
     drivers.await_acks(|| cluster.check())?;
-    let (mut writes, mut leaders) = (Vec::new(), Vec::new());
+    let mut writes = Vec::new();
+    let mut leaders = Vec::new();
     for number in 1..=options.run.rounds {
         std::thread::sleep(SETTLED);
         let (write, led) = one_kill(measure, number as i32 % options.partitions, cluster)?;

@@ -103,7 +103,8 @@ impl ChaosOptions {
             "kafka" => Software::Kafka { libs: kafka::jars(&self.kafka)? },
             _ => return Err(format!("{name} is not ottla or kafka")),
         };
-        let (is_broker, is_controller) = (roles.contains('b'), roles.contains('c'));
+        let is_broker = roles.contains('b');
+        let is_controller = roles.contains('c');
         if !(is_broker || is_controller) || roles.len() > 2 {
             return Err(format!("{word}: roles are b, c or both"));
         }

@@ -100,23 +100,35 @@ fn metadata(
             TopicRef::Name(name) => request.raw(&TopicId::default()).string(name).end(),
         };
     }
-    let (creates_topics, lists_operations) = (0, 0);
+    let creates_topics = 0;
+    let lists_operations = 0;
     let mut answer = request.i8(creates_topics).i8(lists_operations).send(address, LIMIT)?;
     let _throttle = answer.i32()?;
     let brokers = answer.each(|broker| {
         let id = broker.i32()?;
-        let (_host, _port, _rack) = (broker.string()?, broker.i32()?, broker.string()?);
+        let _host = broker.string()?;
+        let _port = broker.i32()?;
+        let _rack = broker.string()?;
         Ok(id)
     })?;
-    let (_cluster, _controller) = (answer.string()?, answer.i32()?);
+    let _cluster = answer.string()?;
+    let _controller = answer.i32()?;
     Ok((brokers, answer.each(listed_topic)?))
 }
 
 fn listed_topic(topic: &mut ResponseReader) -> WireResult<ListedTopic> {
-    let (code, name, id, [_internal]) = (topic.i16()?, topic.string()?, topic.raw()?, topic.raw()?);
+    let code = topic.i16()?;
+    let name = topic.string()?;
+    let id = topic.raw()?;
+    let [_internal] = topic.raw()?;
     let partitions = topic.each(|one| {
-        let (_code, partition, leader, _epoch) = (one.i16()?, one.i32()?, one.i32()?, one.i32()?);
-        let (replicas, isr, _offline) = (one.numbers()?, one.numbers()?, one.numbers()?);
+        let _code = one.i16()?;
+        let partition = one.i32()?;
+        let leader = one.i32()?;
+        let _epoch = one.i32()?;
+        let replicas = one.numbers()?;
+        let isr = one.numbers()?;
+        let _offline = one.numbers()?;
         Ok(ListedPartition { topic: name.clone(), partition, leader, replicas, isr })
     })?;
     let _operations = topic.i32()?;
@@ -125,7 +137,8 @@ fn listed_topic(topic: &mut ResponseReader) -> WireResult<ListedTopic> {
 
 /// Creates a topic. The controller gets a second less than `limit` for it.
 pub(crate) fn create(address: &str, topic: &PlannedTopic, limit: Duration) -> WireResult<TopicId> {
-    let (assignments, only_validates) = (0, 0);
+    let assignments = 0;
+    let only_validates = 0;
     let mut request = WireRequest::new(CREATE_TOPICS);
     request.count(1).string(topic.name).i32(topic.partitions).i16(topic.replicas);
     request.count(assignments).count(topic.settings.len());
@@ -134,14 +147,18 @@ pub(crate) fn create(address: &str, topic: &PlannedTopic, limit: Duration) -> Wi
     }
     request.end().i32(limit.as_millis() as i32 - 1_000).i8(only_validates);
     let mut answer = request.send(address, limit)?;
-    let (_throttle, _name, id) = (answer.i32()?, answer.first()?.string()?, answer.raw()?);
+    let _throttle = answer.i32()?;
+    let _name = answer.first()?.string()?;
+    let id = answer.raw()?;
     answer.check_code_and_message().map(|()| id)
 }
 
 pub(crate) fn delete(address: &str, id: TopicId) -> WireResult<()> {
     let mut request = WireRequest::new(DELETE_TOPICS);
     let mut answer = request.count(1).null().raw(&id).end().i32(ANSWER_MS).send(address, LIMIT)?;
-    let (_throttle, _name, _id) = (answer.i32()?, answer.first()?.string()?, answer.raw::<16>()?);
+    let _throttle = answer.i32()?;
+    let _name = answer.first()?.string()?;
+    let _id = answer.raw::<16>()?;
     answer.check_code_and_message()
 }
 
@@ -155,7 +172,8 @@ pub(crate) fn reassign(address: &str, topic: &str, partition: i32, to: &[i32]) -
     let mut answer = request.end().end().send(address, LIMIT)?;
     let _throttle = answer.i32()?;
     answer.check_code_and_message()?;
-    let (_topic, _partition) = (answer.first()?.string()?, answer.first()?.i32()?);
+    let _topic = answer.first()?.string()?;
+    let _partition = answer.first()?.i32()?;
     answer.check_code_and_message()
 }
 
@@ -170,7 +188,8 @@ pub(crate) fn alter_log_dir(
     request.count(1).string(to).count(1).string(topic).count(1).i32(partition).end().end();
     let mut answer = request.send(address, LIMIT)?;
     let _throttle = answer.i32()?;
-    let (_topic, _partition) = (answer.first()?.string()?, answer.first()?.i32()?);
+    let _topic = answer.first()?.string()?;
+    let _partition = answer.first()?.i32()?;
     answer.check_code()
 }
 
@@ -180,7 +199,8 @@ pub(crate) fn quorum_leader(address: &str) -> WireResult<u16> {
     request.count(1).string("__cluster_metadata").count(1).i32(0).end().end();
     let mut answer = request.send(address, LIMIT)?;
     answer.check_code()?;
-    let (_topic, _partition) = (answer.first()?.string()?, answer.first()?.i32()?);
+    let _topic = answer.first()?.string()?;
+    let _partition = answer.first()?.i32()?;
     answer.check_code()?;
     Ok(u16::try_from(answer.i32()?).map_err(|_| "the quorum has no leader")?)
 }
@@ -220,11 +240,13 @@ pub(crate) fn fetch(address: &str, id: TopicId, partition: i32) -> WireResult<Ve
     request.count(1).raw(&id).count(1).i32(partition);
     // From offset 0, without epochs and without a log start offset.
     request.i32(-1).i64(0).i32(-1).i64(-1).i32(FETCH_BYTES_MAX).end().end();
-    let (forgotten_topics, rack) = (0, "");
+    let forgotten_topics = 0;
+    let rack = "";
     let mut answer = request.count(forgotten_topics).string(rack).send(address, LIMIT)?;
     let _throttle = answer.i32()?;
     answer.check_code()?;
     let _session = answer.i32()?;
-    let (_id, _partition) = (answer.first()?.raw::<16>()?, answer.first()?.i32()?);
+    let _id = answer.first()?.raw::<16>()?;
+    let _partition = answer.first()?.i32()?;
     answer.check_code().map(|()| answer.rest())
 }

@@ -138,7 +138,8 @@ fn differ(replicas: &[(u16, ReplicaBatches)], whole: bool) -> Vec<String> {
     let starts = replicas.iter().filter_map(|(_, batches)| batches.keys().next());
     let start = starts.max().copied().unwrap_or(0);
     let ends = replicas.iter().map(|(_, batches)| batches.keys().next_back().copied());
-    let (first, last) = (ends.clone().min().flatten(), ends.max().flatten());
+    let first = ends.clone().min().flatten();
+    let last = ends.max().flatten();
     let mut texts = Vec::new();
     if whole && first != last {
         let ends: Vec<_> =

@@ -189,7 +189,8 @@ impl ResponseReader {
     /// Skips tagged fields.
     fn tags(&mut self) -> WireResult<()> {
         for _ in 0..self.varint()? {
-            let (_tag, length) = (self.varint()?, self.varint()?);
+            let _tag = self.varint()?;
+            let length = self.varint()?;
             self.take(length)?;
         }
         Ok(())

@@ -70,7 +70,8 @@ impl VersionRange {
     }
 
     pub(crate) fn intersect(self, other: VersionRange) -> Option<VersionRange> {
-        let (low, high) = (self.0.max(other.0), self.1.min(other.1));
+        let low = self.0.max(other.0);
+        let high = self.1.min(other.1);
         (low <= high).then_some(VersionRange(low, high))
     }
 }

@@ -82,7 +82,8 @@ fn restart(
     options: &ConformanceOptions,
     over: &AtomicBool,
 ) -> Result<u64, String> {
-    let (mut count, mut id) = (0, 1);
+    let mut count = 0;
+    let mut id = 1;
     let is_over = || over.load(Ordering::Relaxed).then_some(());
     let every = Duration::from_millis(options.every);
     while harness::poll(every, Duration::from_millis(50), is_over).is_none() {

@@ -258,7 +258,8 @@ fn inject(listener: &Arc<CallListener>, waiting: PausedCall, error: &InjectedErr
             }
         }
         InjectedError::Sleeps(ms) => {
-            let (listener, pause) = (Arc::clone(listener), Duration::from_millis(*ms));
+            let listener = Arc::clone(listener);
+            let pause = Duration::from_millis(*ms);
             std::thread::spawn(move || {
                 std::thread::sleep(pause);
                 listener.proceed(&waiting);

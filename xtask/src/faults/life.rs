@@ -112,7 +112,8 @@ impl FaultWorld {
             return Ok(place);
         }
         files::folder(place.join("data"))?;
-        let (mut node, mut broken) = (self.start(&place, "first", None)?, Vec::new());
+        let mut node = self.start(&place, "first", None)?;
+        let mut broken = Vec::new();
         let outcome = self.run_node(&place, NodeRun::First, &mut node, &mut broken)?;
         node.process.kill();
         if outcome != RunOutcome::Served || !broken.is_empty() {
@@ -140,7 +141,8 @@ impl FaultWorld {
         let data = place.join("data");
         let mut command = harness::server(&self.binary, "127.0.0.1:0", &data, &settings);
         end_with_this_thread(&mut command);
-        let (mut process, mut watch) = (NodeProcess::new(place.join(format!("{name}.log"))), None);
+        let mut process = NodeProcess::new(place.join(format!("{name}.log")));
+        let mut watch = None;
         match fault {
             Some(fault) => process.launch_with(command, |command| {
                 let (child, started) = CallWatch::start(command, &data, fault)?;

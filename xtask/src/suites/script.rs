@@ -70,7 +70,8 @@ impl SuiteScript {
         }
         let status = child.wait().map_err(|error| error.to_string())?;
         if results.is_empty() || !status.success() {
-            let (script, count) = (self.path.display(), results.len());
+            let script = self.path.display();
+            let count = results.len();
             return Err(format!("{script} run: {status}, {count} tests ran"));
         }
         Ok(results)

@@ -75,7 +75,8 @@ fn now() -> u128 {
 
 impl FixedLoad {
     fn note(&self, event: &str, at: Option<&TopicPartition>, rest: &str) {
-        let (now, life) = (now(), &self.life);
+        let now = now();
+        let life = &self.life;
         let at = at.map_or(String::new(), |at| {
             format!(",\"topic\":\"{}\",\"p\":{}", at.topic, at.partition)
         });
@@ -253,7 +254,8 @@ impl FixedLoad {
                 let at = TopicPartition::new(record.topic.clone(), record.partition);
                 let value = record.value.as_deref().unwrap_or_default();
                 let name = value.split(|byte| *byte == b'|').next().unwrap_or_default();
-                let (offset, name) = (record.offset, String::from_utf8_lossy(name));
+                let offset = record.offset;
+                let name = String::from_utf8_lossy(name);
                 self.note("final", Some(&at), &format!(",\"o\":{offset},\"v\":\"{name}\""));
                 if offset + 1 >= ends[&at].offset {
                     left.remove(&at);

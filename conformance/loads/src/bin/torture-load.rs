@@ -47,7 +47,8 @@ fn main() -> std::io::Result<()> {
         let mut partitions = Vec::new();
         for word in variable("TOPICS").split(',') {
             let (name, count) = word.split_once(':').unwrap_or((word, "1"));
-            let (name, count) = (Str::copy_from(name), count.parse().unwrap_or(1));
+            let name = Str::copy_from(name);
+            let count = count.parse().unwrap_or(1);
             partitions.extend((0..count).map(|index| TopicPartition::new(name.clone(), index)));
         }
         let load = Arc::new(TortureLoad {
@@ -260,9 +261,11 @@ async fn membership(
             let partition = TopicPartition::new(record.topic.clone(), record.partition);
             let value = record.value.as_deref().unwrap_or_default();
             let name = value.split(|byte| *byte == b'|').next().unwrap_or_default();
-            let (offset, name) = (record.offset, String::from_utf8_lossy(name));
+            let offset = record.offset;
+            let name = String::from_utf8_lossy(name);
             load.note(who, "read", Some(&partition), &format!(",\"o\":{offset},\"v\":\"{name}\""));
-            let (offset, leader_epoch) = (record.offset + 1, record.leader_epoch);
+            let offset = record.offset + 1;
+            let leader_epoch = record.leader_epoch;
             read.insert(partition, Committed { offset, leader_epoch, metadata: Str::default() });
         }
         if !read.is_empty() && load.env.now() >= due {

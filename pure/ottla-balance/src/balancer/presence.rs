@@ -125,7 +125,8 @@ fn brokers_of_lost_racks(view: &BalanceView) -> BTreeSet<i32> {
 fn sentences(mut waits: Vec<(&str, i32)>) -> Vec<String> {
     waits.sort_unstable();
     let sentence = |same: &[(&str, i32)]| {
-        let ((cause, id), more) = (same[0], same.len() - 1);
+        let (cause, id) = same[0];
+        let more = same.len() - 1;
         let others = if more > 0 { format!(", like {more} more,") } else { String::new() };
         format!("Spreading waits: broker {id}{others} {cause}.")
     };

@@ -83,7 +83,8 @@ impl Timeline {
 #[test]
 fn a_steady_cluster_moves_nothing_in_a_day() {
     for seed in 0..3 {
-        let (mut rng, mut line) = (SplitMix::new(seed), Timeline::balanced(5));
+        let mut rng = SplitMix::new(seed);
+        let mut line = Timeline::balanced(5);
         let phases: Vec<i64> = (0..40).map(|_| rng.below(200) as i64).collect();
         for minute in 0..24 * 60 {
             for (at, one) in line.view.topics.values_mut().flatten().enumerate() {

@@ -15,8 +15,11 @@ struct Placement {
 
 /// Rates a placement. `masks` has the brokers of each partition as bits.
 fn rate(view: &BalanceView, racks: &[usize], masks: &[u32]) -> Placement {
-    let (mut pairs, mut squares, mut copies) = (0, 0, 0);
-    let (mut bytes, mut masks) = ([0; 5], masks.iter());
+    let mut pairs = 0;
+    let mut squares = 0;
+    let mut copies = 0;
+    let mut bytes = [0; 5];
+    let mut masks = masks.iter();
     for topic in view.topics.values() {
         let mut counts = [0; 5];
         for (partition, mask) in topic.iter().zip(&mut masks) {
@@ -62,16 +65,19 @@ fn best(view: &BalanceView, racks: &[usize]) -> Placement {
 /// hardly more replicas than the best solution.
 #[test]
 fn racks_and_topics_are_as_even_as_possible() {
-    let (mut made, mut fewest) = (0, 0);
+    let mut made = 0;
+    let mut fewest = 0;
     for seed in 0..200 {
         let mut rng = SplitMix::new(seed);
         let racks: Vec<usize> =
             (0..2 + rng.below(3)).map(|_| rng.below(1 + seed as usize % 3)).collect();
-        let (mut view, factor) = (cluster(&racks), 1 + rng.below(3));
+        let mut view = cluster(&racks);
+        let factor = 1 + rng.below(3);
         for _ in 0..3 + rng.below(3) {
             add(&mut view, "t", &any_replicas(&mut rng, racks.len(), factor), 0);
         }
-        let (before, best) = (view.clone(), best(&view, &racks));
+        let before = view.clone();
+        let best = best(&view, &racks);
         made += copies(&settle(&mut view, usize::MAX));
         fewest += best.copies;
         assert_eq!(rate(&before, &racks, &masks(&view)).unevenness, best.unevenness, "seed {seed}");
@@ -84,7 +90,10 @@ fn racks_and_topics_are_as_even_as_possible() {
 #[test]
 #[allow(clippy::disallowed_macros)]
 fn a_new_broker_costs_few_copies() {
-    let (mut made, mut fewest, mut possible, mut missed) = (0, 0, 0, 0);
+    let mut made = 0;
+    let mut fewest = 0;
+    let mut possible = 0;
+    let mut missed = 0;
     for seed in 0..150 {
         let mut rng = SplitMix::new(seed);
         let (racks, factor, each) =

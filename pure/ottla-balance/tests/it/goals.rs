@@ -34,9 +34,12 @@ fn a_new_broker_gets_a_part_of_each_topic() {
 #[test]
 fn a_new_broker_gets_its_bytes() {
     for seed in 0..20 {
-        let (mut rng, mut view, mut least) = (SplitMix::new(seed), cluster(&[0; 6]), 0);
+        let mut rng = SplitMix::new(seed);
+        let mut view = cluster(&[0; 6]);
+        let mut least = 0;
         for topic in 0..8 {
-            let (scale, count) = (MIB << rng.below(8), 10 + rng.below(30));
+            let scale = MIB << rng.below(8);
+            let count = 10 + rng.below(30);
             let sizes: Vec<i64> = (0..count).map(|_| scale * (5 + rng.below(10) as i64)).collect();
             add_even(&mut view, &format!("t{topic}"), 5, 3, &sizes);
             least += count * 3 / 6;
@@ -186,7 +189,8 @@ fn any_cluster(rng: &mut SplitMix) -> BalanceView {
     let racks: Vec<usize> = (0..1 + rng.below(7)).map(|_| rng.below(kinds)).collect();
     let mut view = cluster(&racks);
     for _ in 0..rng.below(40) {
-        let (topic, bytes) = (rng.below(5), rng.below(100) as i64 * (MIB >> (5 * rng.below(3))));
+        let topic = rng.below(5);
+        let bytes = rng.below(100) as i64 * (MIB >> (5 * rng.below(3)));
         let replicas = any_replicas(rng, racks.len(), 1 + topic % 4);
         let partition = add(&mut view, &format!("t{topic}"), &replicas, bytes);
         partition.traffic = (rng.below(1_000) * rng.below(1_000) * 10) as u64;

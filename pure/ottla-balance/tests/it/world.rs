@@ -99,7 +99,8 @@ pub(crate) fn apply(view: &mut BalanceView, moves: &[ProposedMove]) {
 
 /// Plans and applies moves until a plan is empty: `at_once` copies at a time, and then the leader changes. Returns all moves.
 pub(crate) fn settle(view: &mut BalanceView, at_once: usize) -> Vec<ProposedMove> {
-    let (mut all, mut goals) = (Vec::new(), PlanGoals::default());
+    let mut all = Vec::new();
+    let mut goals = PlanGoals::default();
     loop {
         let mut plan = plan(view, &goals);
         if plan.moves.is_empty() {

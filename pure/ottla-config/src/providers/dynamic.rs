@@ -44,7 +44,8 @@ pub fn needs_lookup(key: &str, text: &str) -> bool {
 pub fn look_up_dynamic(layers: &Layers, mut broker: Overrides, mut default: Overrides) -> LookedUp {
     let mut providers =
         layers.outside().map(|outside| providers(outside, layers, &broker, &default));
-    let (mut provided, mut faults) = (layers.provided_in_use(), Vec::new());
+    let mut provided = layers.provided_in_use();
+    let mut faults = Vec::new();
     for (settings, before) in
         [(&mut broker, layers.dynamic_broker()), (&mut default, layers.dynamic_default())]
     {

@@ -39,7 +39,8 @@ impl BrokerConfig {
             (config, valid) = most;
         }
         loop {
-            let (left, mut rejected) = (differences(&valid, &wanted), Vec::new());
+            let left = differences(&valid, &wanted);
+            let mut rejected = Vec::new();
             for place in &left {
                 let next = with_value(&valid, place, &wanted);
                 match build(&next) {

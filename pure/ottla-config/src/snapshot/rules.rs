@@ -94,7 +94,8 @@ impl BrokerConfig {
     }
 
     fn node_limits(&self) -> [OrderedKeys; 3] {
-        let (node, replication) = (&self.node, &self.replication);
+        let node = &self.node;
+        let replication = &self.replication;
         // A follower whose fetch may wait longer than the allowed lag would always fall out of the ISR.
         let wait = ("replica.fetch.wait.max.ms", replication.replica_fetch_wait_max_ms.into());
         [

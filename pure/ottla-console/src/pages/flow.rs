@@ -143,7 +143,8 @@ impl FlowColumn {
     fn busiest(mut boxes: Vec<FlowBox>, unconnected: usize) -> FlowColumn {
         let weight = |one: &FlowBox| (one.sum.records.0.unwrap_or(0.0), one.sum.lag.0.unwrap_or(0));
         boxes.sort_by(|one, other| {
-            let (one, other) = (weight(one), weight(other));
+            let one = weight(one);
+            let other = weight(other);
             other.0.total_cmp(&one.0).then(other.1.cmp(&one.1))
         });
         let left_out = boxes.len().saturating_sub(BOXES_MAX) + unconnected;

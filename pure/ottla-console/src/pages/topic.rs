@@ -108,7 +108,8 @@ impl SettingLine {
 
     /// Returns a time or a size with a readable unit, if that is clearer than the plain number.
     fn meaning(&self) -> Option<String> {
-        let (is_time, is_size) = (self.name.ends_with(".ms"), self.name.ends_with(".bytes"));
+        let is_time = self.name.ends_with(".ms");
+        let is_size = self.name.ends_with(".bytes");
         match self.value.parse::<i64>().ok().filter(|_| is_time || is_size)? {
             i64::MAX => Some("no limit".to_owned()),
             -1 if self.name.starts_with("retention.") => Some("no limit".to_owned()),

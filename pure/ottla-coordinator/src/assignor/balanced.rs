@@ -69,8 +69,10 @@ impl Plan {
     fn topics_by_load(&self) -> Vec<Uuid> {
         let mut order: Vec<Uuid> = self.topics.keys().copied().collect();
         order.sort_by(|a, b| {
-            let (x, y) = (&self.topics[a], &self.topics[b]);
-            let (x_members, y_members) = (x.subscribers.len(), y.subscribers.len());
+            let x = &self.topics[a];
+            let y = &self.topics[b];
+            let x_members = x.subscribers.len();
+            let y_members = y.subscribers.len();
             // Compares x.partitions / x_members with y.partitions / y_members, without rounding.
             (y.owners.len() * x_members)
                 .cmp(&(x.owners.len() * y_members))

@@ -24,7 +24,8 @@ pub(super) fn assign(
     for (topic, members) in subscribers {
         let size = sizes.get(&topic).copied().unwrap_or(0);
         let count = i32::try_from(members.len()).unwrap_or(i32::MAX);
-        let (least, extra) = (size / count, size % count);
+        let least = size / count;
+        let extra = size % count;
         let mut from = 0;
         for (place, at) in (0..).zip(members) {
             let to = from + least + i32::from(place < extra);

@@ -43,7 +43,8 @@ fn spread(former: &[&TopicPartitions], partitions: &[(Uuid, i32)]) -> Vec<BTreeS
     let sharing = former.len().div_ceil(partitions.len());
     let seats = sharing * partitions.len();
     // Each member gets `least` partitions, and `extra` members get one more.
-    let (least, mut extra) = (seats / former.len(), seats % former.len());
+    let least = seats / former.len();
+    let mut extra = seats % former.len();
     let mut free: BTreeMap<(Uuid, i32), usize> =
         partitions.iter().map(|one| (*one, sharing)).collect();
     let mut held = vec![BTreeSet::new(); former.len()];
@@ -70,7 +71,8 @@ fn spread(former: &[&TopicPartitions], partitions: &[(Uuid, i32)]) -> Vec<BTreeS
     let with = |fits: &dyn Fn(usize) -> bool| -> VecDeque<usize> {
         (0..held.len()).filter(|member| fits(held[*member].len())).collect()
     };
-    let (mut needy, mut served) = (with(&|load| load < least), with(&|load| load == least));
+    let mut needy = with(&|load| load < least);
+    let mut served = with(&|load| load == least);
     for (partition, seats) in free {
         for _ in 0..seats {
             let lacks = |member: &usize| !held[*member].contains(&partition);

@@ -92,7 +92,8 @@ pub(super) fn flatten<'a>(
         let Some(&(count, state)) = winner.filter(|_| here < next) else {
             continue;
         };
-        let (first_offset, last_offset) = (here as i64, (next - 1) as i64);
+        let first_offset = here as i64;
+        let last_offset = (next - 1) as i64;
         match flat.last_mut() {
             Some(last)
                 if (last.count, last.state, last.last_offset + 1)

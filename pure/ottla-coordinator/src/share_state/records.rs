@@ -60,7 +60,8 @@ impl ShareStateKey {
     pub fn parse(text: &str) -> Option<Self> {
         let (rest, partition) = text.rsplit_once(':')?;
         let (group, topic_id) = rest.rsplit_once(':')?;
-        let (topic_id, partition) = (topic_id.parse().ok()?, partition.parse().ok()?);
+        let topic_id = topic_id.parse().ok()?;
+        let partition = partition.parse().ok()?;
         (!group.trim().is_empty()).then(|| Self {
             group: Str::copy_from(group),
             topic_id,

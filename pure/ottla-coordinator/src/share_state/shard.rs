@@ -133,7 +133,8 @@ impl ShareStateShard {
         (key, operation): StateRequest,
         appended: &mut Vec<CoordinatorRecord>,
     ) -> StateAnswer {
-        let (logged, none) = (self.keys.get(&key), RangeTree::default());
+        let logged = self.keys.get(&key);
+        let none = RangeTree::default();
         let (stored, ranges) = logged.map(|logged| (&logged.stored, &logged.ranges)).unzip();
         let (answer, change) =
             operation::decide(image, &key, stored, ranges.unwrap_or(&none), operation)?;

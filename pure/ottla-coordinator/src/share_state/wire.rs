@@ -47,7 +47,8 @@ macro_rules! state_request {
                 let mut questions = Vec::new();
                 for topic in &self.topics {
                     for $asked in &topic.partitions {
-                        let (group, topic_id) = (self.group_id.clone(), topic.topic_id);
+                        let group = self.group_id.clone();
+                        let topic_id = topic.topic_id;
                         let key = ShareStateKey { group, topic_id, partition: $asked.partition };
                         questions.push((key, $operation));
                     }

@@ -71,7 +71,8 @@ fn watch(now: Now, open: &Transaction) -> WatchedTransaction {
 
 fn remove_unused(step: &mut TransactionStep) {
     step.decision.separable = true;
-    let (now_ms, expiration_ms) = (step.now.wall_ms, step.settings.id_expiration_ms);
+    let now_ms = step.now.wall_ms;
+    let expiration_ms = step.settings.id_expiration_ms;
     // Drop the entries of `replaced_epochs` for transactional ids that the last check has deleted. This is done only now, because
     // the ids still exist if their tombstones could not be written.
     let transactions = step.transactions;

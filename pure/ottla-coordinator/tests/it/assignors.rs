@@ -25,7 +25,8 @@ fn assignments_equal_kafkas() {
             (id(topic), size.parse().unwrap())
         };
         let sizes: BTreeMap<Uuid, i32> = sizes.split(' ').map(size).collect();
-        let (mut candidates, mut expected) = (Vec::new(), Vec::new());
+        let mut candidates = Vec::new();
+        let mut expected = Vec::new();
         while let Some(line) = lines.next_if(|line| line.starts_with(' ')) {
             let fields: Vec<&'static str> = line.split_whitespace().collect();
             candidates.push(Candidate {
@@ -61,7 +62,8 @@ fn assignors_bear_any_previous_assignment() {
                     current.entry(topic).or_default().insert(index);
                 }
                 let member_id = Str::from(format!("m{member}"));
-                let (topics, current) = (Arc::new(topics), Arc::new(current));
+                let topics = Arc::new(topics);
+                let current = Arc::new(current);
                 Candidate { member_id, topics, current, ..Default::default() }
             })
             .collect();

@@ -64,12 +64,13 @@ impl Schedule {
                 commit(&mut self.world, 9, request);
             }
             13..=14 => {
-                let (request, producer_id) = (self.offset(group), self.random.below(3) as i64);
+                let request = self.offset(group);
+                let producer_id = self.random.below(3) as i64;
                 commit_in_transaction(&mut self.world, producer_id, request);
             }
             15 => {
-                let (producer_id, commit) =
-                    (self.random.below(3) as i64, self.random.below(2) == 0);
+                let producer_id = self.random.below(3) as i64;
+                let commit = self.random.below(2) == 0;
                 self.world.end_transaction(producer_id, commit);
             }
             16 => self.delete(group),
@@ -161,7 +162,8 @@ impl Schedule {
         let Some(member_id) = member_id else { return };
         let members = vec![MemberIdentity { member_id, ..Default::default() }];
         let request = LeaveGroupRequest { group_id: group, members, ..Default::default() };
-        let (token, image) = (self.world.token(), self.world.image.clone());
+        let token = self.world.token();
+        let image = self.world.image.clone();
         self.world.handle(ShardCommand::LeaveGroup { token, image, version: 5, request });
     }
 

@@ -220,7 +220,8 @@ fn an_administrator_can_remove_members() {
     world.beat(static_join("b"));
     world.beat(join("c"));
     let answers = world.leave(&[("a", None), ("", Some("one")), ("x", None), ("c", Some("one"))]);
-    let (unknown, fenced) = (ErrorCode::UnknownMemberId, ErrorCode::FencedInstanceId);
+    let unknown = ErrorCode::UnknownMemberId;
+    let fenced = ErrorCode::FencedInstanceId;
     assert_eq!(answers, [ErrorCode::None, ErrorCode::None, unknown, fenced]);
     assert_eq!(code(&world.beat(beat("a", 2, None))), unknown);
     assert_eq!(partitions(world.beat(join("c")).assignment), [0, 1, 2, 3]);

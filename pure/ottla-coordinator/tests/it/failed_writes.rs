@@ -30,7 +30,8 @@ pub(crate) fn check(shard: &GroupShard, before: &GroupSoftState, now: Now, comma
     }
     assert_eq!(last.records, [], "the second revert writes nothing");
 
-    let (old, new) = (before.timers().deadlines(), soft.timers().deadlines());
+    let old = before.timers().deadlines();
+    let new = soft.timers().deadlines();
     let timers = old.keys().chain(new.keys());
     let changed: BTreeSet<&Timer> = timers.filter(|t| old.get(t) != new.get(t)).collect();
     if let ShardCommand::SyncGroup { request, .. } = command {

@@ -103,7 +103,8 @@ fn a_member_with_an_assignment_is_in_the_log() {
     let mut world = World::new(settings());
     let joining = world.join(3, join_request("", None));
     let joined = world.joined(joining).unwrap();
-    let (id, generation) = (joined.member_id, joined.generation_id);
+    let id = joined.member_id;
+    let generation = joined.generation_id;
     let syncing = world.sync(sync_request(&id, generation, &[(&id, "share")]));
     assert_eq!(&world.synced(syncing).unwrap().assignment[..], b"share");
     world.restart();

@@ -34,8 +34,8 @@ fn a_name_that_is_repeated_gets_its_tombstones_once() {
     commit(&mut world, 8, commit_request("", -1, 1));
     let partitions = vec![OffsetDeleteRequestPartition { partition_index: 0 }; 100];
     let topics = vec![OffsetDeleteRequestTopic { name: Str::from("t"), partitions }];
-    let (token, request) =
-        (world.token(), OffsetDeleteRequest { group_id: Str::from(GROUP), topics });
+    let token = world.token();
+    let request = OffsetDeleteRequest { group_id: Str::from(GROUP), topics };
     world.handle(ShardCommand::OffsetDelete { token, request });
     assert_eq!(world.log.len(), 2);
 
@@ -61,7 +61,8 @@ fn long_metadata_is_sent_once() {
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    let (token, image) = (world.token(), world.image.clone());
+    let token = world.token();
+    let image = world.image.clone();
     world.handle(ShardCommand::OffsetFetch { token, image, require_stable: false, group });
     let Some(GroupReply::OffsetFetch(answer)) = world.answer(token) else { panic!() };
     let errors: Vec<_> = answer.topics[0].partitions.iter().map(|p| error(p.error_code)).collect();

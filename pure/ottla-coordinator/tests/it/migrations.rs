@@ -29,7 +29,8 @@ pub(crate) fn classic_join(member_id: &str) -> JoinGroupRequest {
 
 /// The subscription of a member that has these partitions of topic `t`.
 pub(crate) fn owning(partitions: &[i32]) -> Bytes {
-    let (topic, partitions) = (Str::from("t"), partitions.to_vec());
+    let topic = Str::from("t");
+    let partitions = partitions.to_vec();
     embedded(&ConsumerProtocolSubscription {
         topics: vec![topic.clone()],
         owned_partitions: vec![consumer_protocol_subscription::TopicPartition {

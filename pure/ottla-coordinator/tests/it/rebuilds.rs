@@ -27,7 +27,8 @@ type Beating = (Str, Str, Option<Str>, i32);
 
 /// The members that use the classic protocol, and the others.
 fn members(world: &World) -> (Vec<Beating>, Vec<Beating>) {
-    let (mut classic, mut others) = (Vec::new(), Vec::new());
+    let mut classic = Vec::new();
+    let mut others = Vec::new();
     for id in world.shard.hard().groups().keys() {
         let Some(group) = world.soft.group(id) else { continue };
         let members = group.members();
@@ -101,7 +102,8 @@ fn compare(mut live: World, mut loaded: World) {
         }
         live.advance(1_000);
         loaded.advance(1_000);
-        let (live, loaded) = (live.shard.hard(), loaded.shard.hard());
+        let live = live.shard.hard();
+        let loaded = loaded.shard.hard();
         assert_eq!(visible(loaded), visible(live), "after {second} s");
     }
 }
@@ -114,7 +116,8 @@ fn a_loaded_shard_acts_as_the_live_one() {
         let mut schedule = Schedule::new(seed);
         for _ in 0..STEPS {
             schedule.step();
-            let (live, (classic, others)) = (schedule.world.clone(), members(&schedule.world));
+            let live = schedule.world.clone();
+            let (classic, others) = members(&schedule.world);
             let mut loaded = live.clone();
             loaded.restart_with(schedule.load_compacted());
             for member in &classic {

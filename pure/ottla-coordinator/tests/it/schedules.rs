@@ -313,7 +313,8 @@ impl Schedule {
             return false;
         }
         consumer.next_heartbeat_ms = now_ms + HEARTBEAT_MS;
-        let (member_id, generation) = (consumer.member_id.clone(), consumer.generation);
+        let member_id = consumer.member_id.clone();
+        let generation = consumer.generation;
         let owns = matches!(consumer.doing, Doing::Owning(_));
         if owns && self.random.below(3) == 0 {
             let offset = self.random.below(1_000) as i64;

@@ -281,7 +281,9 @@ fn a_new_group_with_a_long_id_is_refused() {
             [ShareGroupCommand::Heartbeat(beat), ShareGroupCommand::AlterOffsets(starts(&[(0, 5)]))]
         {
             let mut world = world();
-            let (token, image, group) = (world.token(), Arc::clone(&world.image), group.clone());
+            let token = world.token();
+            let image = Arc::clone(&world.image);
+            let group = group.clone();
             world.handle(ShardCommand::Share { token, image, group, command });
             let Some(GroupReply::Share(reply)) = world.answer(token) else { panic!("no answer") };
             assert_eq!(reply.err().map(|refusal| refusal.code), refusal);
@@ -293,8 +295,8 @@ fn a_new_group_with_a_long_id_is_refused() {
 #[test]
 fn the_assignor_shares_evenly_and_keeps_a_valid_assignment() {
     let mut random = SplitMix::new(1);
-    let (topics, mut former) =
-        (Arc::new(BTreeSet::from([Uuid::ONE, TOPIC])), Vec::<TopicPartitions>::new());
+    let topics = Arc::new(BTreeSet::from([Uuid::ONE, TOPIC]));
+    let mut former = Vec::<TopicPartitions>::new();
     for _ in 0..1_000 {
         let ready: TopicPartitions =
             topics.iter().map(|id| (*id, (0..=random.below(6) as i32).collect())).collect();

@@ -42,8 +42,9 @@ impl StateWorld {
         let mut topics = World::new(world::settings());
         topics.create_topic(1, "one", 2);
         topics.create_topic(2, "two", 2);
-        let (shard, mut timers, now) =
-            (ShareStateShard::create(SETTINGS), Default::default(), Now::default());
+        let shard = ShareStateShard::create(SETTINGS);
+        let mut timers = Default::default();
+        let now = Now::default();
         shard.begin(&mut timers, now);
         Self { shard, timers, now, image: topics.image, log: Vec::new(), log_start: 0 }
     }
@@ -123,7 +124,8 @@ fn range(first_offset: i64, last_offset: i64) -> StateRange {
 fn random_write(random: &mut SplitMix) -> ShareProgress {
     let ranges = (0..random.below(4)).map(|_| {
         let first_offset = random.below(60) as i64;
-        let (state, count) = ([0, 2, 3, 4][random.below(4)], random.below(3) as i16);
+        let state = [0, 2, 3, 4][random.below(4)];
+        let count = random.below(3) as i16;
         StateRange {
             first_offset,
             last_offset: first_offset + random.below(9) as i64 - 1,
@@ -171,7 +173,8 @@ fn model(writes: &[ShareProgress]) -> ShareProgress {
 #[test]
 fn writes_merge_as_the_model_does_in_any_order_and_grouping() {
     for seed in 0..200 {
-        let (mut world, mut random) = (StateWorld::new(), SplitMix::new(seed));
+        let mut world = StateWorld::new();
+        let mut random = SplitMix::new(seed);
         let mut writes: Vec<ShareProgress> = (0..10).map(|_| random_write(&mut random)).collect();
         for key in [key(1, 0), key(1, 1)] {
             world.ask(&key, initialize(1, -1)).unwrap();
@@ -191,7 +194,8 @@ fn writes_merge_as_the_model_does_in_any_order_and_grouping() {
 /// Regression test for KAFKA-19456.
 #[test]
 fn only_initialize_and_read_raise_the_epochs() {
-    let (mut world, key) = (StateWorld::new(), key(1, 0));
+    let mut world = StateWorld::new();
+    let key = key(1, 0);
     world.ask(&key, initialize(2, 0)).unwrap();
     world.ask(&key, StateOperation::Read { leader_epoch: 5 }).unwrap();
     let cases = [
@@ -212,7 +216,8 @@ fn only_initialize_and_read_raise_the_epochs() {
 
 #[test]
 fn a_late_copy_of_initialize_keeps_the_progress_but_kafkas_reset_does_not() {
-    let (mut world, key) = (StateWorld::new(), key(1, 0));
+    let mut world = StateWorld::new();
+    let key = key(1, 0);
     for operation in [initialize(2, 0), write(2, 0, 50), initialize(2, 0)] {
         world.ask(&key, operation).unwrap();
     }
@@ -284,8 +289,10 @@ fn only_a_later_job_replaces_or_deletes_a_state() {
 #[test]
 fn a_leader_that_read_a_deleted_group_cannot_write_to_its_successor() {
     for new_epoch in [1, 2] {
-        let (mut world, key) = (StateWorld::new(), key(1, 0));
-        let (read, progress) = (StateOperation::Read { leader_epoch: 0 }, ShareProgress::at(50));
+        let mut world = StateWorld::new();
+        let key = key(1, 0);
+        let read = StateOperation::Read { leader_epoch: 0 };
+        let progress = ShareProgress::at(50);
         let own =
             StateOperation::Write { state_epoch: 2, leader_epoch: 0, progress, follows_read: true };
         let (_, own) =
@@ -340,14 +347,16 @@ fn neither_an_idle_key_nor_a_deleted_topic_stops_pruning() {
 
 #[test]
 fn a_snapshot_in_parts_loses_nothing_wherever_the_log_ends() {
-    let (mut world, key) = (StateWorld::new(), key(1, 0));
+    let mut world = StateWorld::new();
+    let key = key(1, 0);
     let with = |ranges| writing(ShareProgress { ranges, ..ShareProgress::at(0) });
     let most = RECORD_RANGES_MAX as i64;
     let apart = |numbers: std::ops::Range<i64>| numbers.map(|at| range(2 * at, 2 * at)).collect();
     let writes =
         [initialize(1, 0), with(apart(0..most)), with(apart(most..most + 9)), with(vec![])];
     world.ask_all(&key, writes.into());
-    let (before, state) = (world.log.len(), world.progress(&key));
+    let before = world.log.len();
+    let state = world.progress(&key);
     world.ask(&key, with(vec![])).unwrap();
     assert_eq!(world.log.len(), before + 3, "two parts, and the write");
     assert!(world.log.iter().all(|record| record.value.as_ref().unwrap().len() < 900_000));

@@ -125,7 +125,8 @@ fn a_topology_that_can_never_run_is_refused() {
 
 #[test]
 fn a_task_and_its_standby_change_places_without_being_closed() {
-    let (mut streams, mut all) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(2);
+    let mut all = threads(["a", "b"]);
     streams.options.standby_replicas = 1;
     streams.settle(&mut all[..1]);
     let [a, b] = &mut all;
@@ -146,7 +147,8 @@ fn a_task_and_its_standby_change_places_without_being_closed() {
 
 #[test]
 fn a_member_that_missed_its_tasks_gets_them_again() {
-    let (mut streams, [mut a, mut b]) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(2);
+    let [mut a, mut b] = threads(["a", "b"]);
     streams.beat(&mut a);
     streams.beat(&mut b);
     streams.beat(&mut a);
@@ -160,7 +162,8 @@ fn a_member_that_missed_its_tasks_gets_them_again() {
 
 #[test]
 fn a_member_that_keeps_a_task_too_long_is_removed() {
-    let (mut streams, [mut a, mut b]) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(2);
+    let [mut a, mut b] = threads(["a", "b"]);
     streams.beat(&mut a);
     streams.beat(&mut b);
     for expected in [ErrorCode::None, ErrorCode::None, ErrorCode::UnknownMemberId] {
@@ -173,7 +176,8 @@ fn a_member_that_keeps_a_task_too_long_is_removed() {
 
 #[test]
 fn a_static_member_comes_back_to_its_tasks() {
-    let (mut streams, mut all) = (StreamsWorld::with_tasks(4), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(4);
+    let mut all = threads(["a", "b"]);
     all[1].instance = Some(Str::from("fixed"));
     streams.settle(&mut all);
     let epoch = streams.describe().group_epoch;
@@ -189,7 +193,8 @@ fn a_static_member_comes_back_to_its_tasks() {
 
 #[test]
 fn an_earlier_topology_and_missing_tags_get_a_status() {
-    let (mut streams, [mut a, mut b]) = (StreamsWorld::with_tasks(1), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(1);
+    let [mut a, mut b] = threads(["a", "b"]);
     streams.topology.epoch = 1;
     streams.beat(&mut a);
     streams.topology.epoch = 0;
@@ -201,7 +206,8 @@ fn an_earlier_topology_and_missing_tags_get_a_status() {
 
 #[test]
 fn a_group_changes_its_kind_only_while_it_is_empty() {
-    let (mut streams, [mut a]) = (StreamsWorld::with_tasks(1), threads(["a"]));
+    let mut streams = StreamsWorld::with_tasks(1);
+    let [mut a] = threads(["a"]);
     let (_, classic) = streams.world.stable_group(1);
     assert_eq!(error(streams.beat(&mut a).error_code), ErrorCode::GroupIdNotFound);
     streams.world.leave(&[(&classic[0], None)]);
@@ -223,7 +229,8 @@ fn a_group_changes_its_kind_only_while_it_is_empty() {
 
 #[test]
 fn a_deleted_group_can_begin_with_another_topology() {
-    let (mut streams, [mut a, mut b]) = (StreamsWorld::with_tasks(1), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(1);
+    let [mut a, mut b] = threads(["a", "b"]);
     let delete = |streams: &mut StreamsWorld| {
         let token = streams.world.token();
         streams.world.handle(ShardCommand::DeleteGroups { token, groups: vec![Str::from(GROUP)] });
@@ -249,7 +256,8 @@ fn tasks_that_no_topology_can_have_are_refused_before_the_group_is_looked_up() {
         (1, 200_001, ErrorCode::InvalidRequest),
     ];
     for (id_bytes, count, expected) in rows {
-        let (subtopology_id, partitions) = (Str::from("0".repeat(id_bytes)), (0..count).collect());
+        let subtopology_id = Str::from("0".repeat(id_bytes));
+        let partitions = (0..count).collect();
         let tasks = vec![TaskIds { subtopology_id, partitions, ..Default::default() }];
         let mut thread = StreamsThread { epoch: 1, ..StreamsThread::new("a", "a") };
         let answer =

@@ -49,7 +49,8 @@ fn a_load_does_not_change_the_description() {
 /// Regression test for KAFKA-19945, KAFKA-19978, KAFKA-19730.
 #[test]
 fn a_status_lasts_until_the_topics_exist_and_is_then_cleared() {
-    let (mut streams, [mut thread]) = (StreamsWorld::bare(), threads(["a"]));
+    let mut streams = StreamsWorld::bare();
+    let [mut thread] = threads(["a"]);
     let described = |streams: &mut StreamsWorld| {
         let group = streams.describe();
         let parts = group.topology.unwrap().subtopologies.unwrap();
@@ -71,8 +72,8 @@ fn a_status_lasts_until_the_topics_exist_and_is_then_cleared() {
 /// Regression test for KAFKA-19162.
 #[test]
 fn the_order_of_settings_makes_no_other_topology() {
-    let (mut streams, [mut a, mut b, mut c]) =
-        (StreamsWorld::with_tasks(1), threads(["a", "b", "c"]));
+    let mut streams = StreamsWorld::with_tasks(1);
+    let [mut a, mut b, mut c] = threads(["a", "b", "c"]);
     let mut join = |thread: &mut StreamsThread, keys: [&'static str; 2]| {
         let configs = keys.map(|key| KeyValue { key: Str::from(key), ..Default::default() });
         streams.topology.subtopologies[0].state_changelog_topics[0].topic_configs = configs.into();
@@ -86,9 +87,11 @@ fn the_order_of_settings_makes_no_other_topology() {
 /// Regression test for KAFKA-19779.
 #[test]
 fn an_older_epoch_may_commit_for_tasks_that_the_member_had_then() {
-    let (mut streams, mut all) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(2);
+    let mut all = threads(["a", "b"]);
     streams.settle(&mut all);
-    let (id, old) = (all[0].id.clone(), all[0].epoch);
+    let id = all[0].id.clone();
+    let old = all[0].epoch;
     streams.leave(&all[1], -1);
     streams.settle(&mut all[..1]);
     assert_eq!(streams.commit(&id, old, 0, None), ErrorCode::None);
@@ -103,7 +106,8 @@ fn an_older_epoch_may_commit_for_tasks_that_the_member_had_then() {
 /// Regression test for KAFKA-19190.
 #[test]
 fn a_member_that_leaves_can_shut_the_application_down() {
-    let (mut streams, mut all) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(2);
+    let mut all = threads(["a", "b"]);
     streams.settle(&mut all);
     streams
         .beat_with(&mut all[1], |beat| (beat.member_epoch, beat.shutdown_application) = (-1, true));
@@ -115,7 +119,8 @@ fn a_member_that_leaves_can_shut_the_application_down() {
 /// Regression test for KAFKA-19372.
 #[test]
 fn offsets_expire_a_retention_after_the_last_member_has_left() {
-    let (mut streams, mut all) = (StreamsWorld::with_tasks(1), threads(["a"]));
+    let mut streams = StreamsWorld::with_tasks(1);
+    let mut all = threads(["a"]);
     let retention_ms = streams.world.settings.offsets_retention_ms;
     streams.options.session_timeout_ms = i32::MAX;
     streams.settle(&mut all);
@@ -149,7 +154,8 @@ fn the_first_assignment_waits_for_more_members() {
 /// Regression test for KAFKA-19765.
 #[test]
 fn a_changed_number_of_standbys_starts_one_epoch() {
-    let (mut streams, mut all) = (StreamsWorld::with_tasks(2), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(2);
+    let mut all = threads(["a", "b"]);
     streams.settle(&mut all);
     let before = streams.describe().group_epoch;
     streams.options.standby_replicas = 1;
@@ -163,7 +169,8 @@ fn a_changed_number_of_standbys_starts_one_epoch() {
 /// Regression test for KAFKA-20719.
 #[test]
 fn tasks_go_where_their_state_is_after_a_restart_of_all() {
-    let (mut streams, mut all) = (StreamsWorld::with_tasks(4), threads(["a", "b"]));
+    let mut streams = StreamsWorld::with_tasks(4);
+    let mut all = threads(["a", "b"]);
     streams.options.initial_rebalance_delay_ms = 3_000;
     // Each thread also has an older state of the other thread's tasks.
     for (thread, offsets) in all.iter_mut().zip([[5, 9, 9, 5], [9, 5, 5, 9]]) {

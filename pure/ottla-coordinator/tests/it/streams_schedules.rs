@@ -75,7 +75,8 @@ impl StreamsSchedule {
     }
 
     fn start_thread(&mut self) {
-        let (id, process) = (self.new_id(), Str::from(format!("p{}", self.random.below(4))));
+        let id = self.new_id();
+        let process = Str::from(format!("p{}", self.random.below(4)));
         let instance = (self.random.below(3) == 0).then(|| id.clone());
         self.threads.push(StreamsThread { id, process, instance, ..Default::default() });
     }
@@ -86,7 +87,8 @@ impl StreamsSchedule {
             (request.active_tasks, request.standby_tasks, request.warmup_tasks) =
                 (None, None, None);
         }
-        let (answer, thread) = (self.streams.send(request), &mut self.threads[at]);
+        let answer = self.streams.send(request);
+        let thread = &mut self.threads[at];
         match error(answer.error_code) {
             _ if self.random.below(8) == 0 => {}
             ErrorCode::None => thread.hear(&answer),
@@ -103,7 +105,8 @@ impl StreamsSchedule {
     /// A thread that the group has removed may still run, but cannot commit.
     fn check_owners(&mut self) {
         let members = self.streams.describe().members;
-        let (mut actives, mut copies) = (BTreeSet::new(), BTreeSet::new());
+        let mut actives = BTreeSet::new();
+        let mut copies = BTreeSet::new();
         for thread in &self.threads {
             if members.iter().any(|member| member.member_id == thread.id) {
                 for (task, role) in &thread.running {

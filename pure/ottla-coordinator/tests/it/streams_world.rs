@@ -80,7 +80,8 @@ impl StreamsWorld {
     }
 
     fn ask(&mut self, command: StreamsCommand) -> StreamsReply {
-        let (token, image) = (self.world.token(), Arc::clone(&self.world.image));
+        let token = self.world.token();
+        let image = Arc::clone(&self.world.image);
         self.world.handle(ShardCommand::Streams { token, image, command });
         match self.world.answer(token) {
             Some(GroupReply::Streams(reply)) => reply,
@@ -89,8 +90,9 @@ impl StreamsWorld {
     }
 
     pub(crate) fn send(&mut self, request: Beat) -> Answer {
-        let (version, client, options) =
-            (self.version, GroupClient::default(), self.options.clone());
+        let version = self.version;
+        let client = GroupClient::default();
+        let options = self.options.clone();
         let beat = Box::new(StreamsHeartbeat { version, client, options, request });
         match self.ask(StreamsCommand::Heartbeat(beat)) {
             StreamsReply::Heartbeat(answer, missing) => {
@@ -180,7 +182,8 @@ impl StreamsWorld {
         producer: Option<i64>,
     ) -> ErrorCode {
         let partition = OffsetCommitRequestPartition { partition_index, ..Default::default() };
-        let (name, partitions) = (Str::from("in"), vec![partition]);
+        let name = Str::from("in");
+        let partitions = vec![partition];
         let request = OffsetCommitRequest {
             group_id: Str::from(GROUP),
             member_id: member_id.clone(),

@@ -408,8 +408,8 @@ fn a_producer_continues_after_its_transaction_was_aborted() {
 fn an_abort_that_fails_holds_up_no_other() {
     let mut world = TransactionWorld::new();
     for (producer_id, id) in (1..).zip(["a", "b", "c"].map(Str::from)) {
-        let (token, producer) =
-            (RequestToken(0), TransactionalProducer { id: producer_id, epoch: 0 });
+        let token = RequestToken(0);
+        let producer = TransactionalProducer { id: producer_id, epoch: 0 };
         world.run(TransactionCommand::InitProducerId {
             token,
             id: id.clone(),

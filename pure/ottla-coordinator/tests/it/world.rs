@@ -255,7 +255,8 @@ impl World {
     pub(crate) fn join(&mut self, version: i16, request: JoinGroupRequest) -> GroupToken {
         let token = self.token();
         let member_suffix = Str::from(format!("{:04}", token.0));
-        let (image, client) = (Arc::clone(&self.image), client());
+        let image = Arc::clone(&self.image);
+        let client = client();
         let join =
             ShardCommand::JoinGroup { token, image, client, version, member_suffix, request };
         self.handle(join);

@@ -47,7 +47,8 @@ fn op() -> impl Strategy<Value = Op> {
 proptest! {
     #[test]
     fn cache_equals_one_epoch_per_record(ops in prop::collection::vec(op(), 1..40)) {
-        let (mut model, mut cache) = (Model::default(), EpochCache::new());
+        let mut model = Model::default();
+        let mut cache = EpochCache::new();
         let mut epoch = 0;
         for op in ops {
             match op {

@@ -86,7 +86,8 @@ proptest! {
     #[test]
     fn successive_reads_return_the_whole_log(shape in shapes(), max_bytes in 0..900usize, one in any::<bool>()) {
         let log = build(&shape);
-        let (mut offset, mut joined) = (BASE, Vec::new());
+        let mut offset = BASE;
+        let mut joined = Vec::new();
         let end = log.segment.next_offset();
         loop {
             let start = log.segment.start_position(offset);
@@ -136,7 +137,8 @@ proptest! {
     #[test]
     fn reads_never_pass_the_upper_offset(shape in shapes(), upper in 0..300i64, from in 0..300i64) {
         let log = build(&shape);
-        let (from, upper) = (BASE + from, BASE + upper);
+        let from = BASE + from;
+        let upper = BASE + upper;
         let start = log.segment.start_position(from);
         let run = read_batches(&log.bytes[..], start, from..upper, WHOLE).unwrap();
         let expected: Vec<BatchHeader> = log.batches.iter().map(|b| b.0)

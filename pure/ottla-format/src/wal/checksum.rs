@@ -76,9 +76,12 @@ const ONE: u32 = 1 << 31;
 
 /// `POWERS[place][digit]` is x^(8 * digit * 256^place).
 static POWERS: [[u32; 256]; 4] = {
-    let (mut powers, mut factor, mut at) = ([[ONE; 256]; 4], ONE >> 8, 0);
+    let mut powers = [[ONE; 256]; 4];
+    let mut factor = ONE >> 8;
+    let mut at = 0;
     while at < 4 * 256 {
-        let (place, digit) = (at / 256, at % 256);
+        let place = at / 256;
+        let digit = at % 256;
         if digit > 0 {
             powers[place][digit] = multiply(powers[place][digit - 1], factor);
         }
@@ -92,10 +95,13 @@ static POWERS: [[u32; 256]; 4] = {
 
 /// `REDUCED[place][byte]` is a number with only this byte, multiplied by x^32.
 static REDUCED: [[u32; 256]; 4] = {
-    let (mut reduced, mut at) = ([[0; 256]; 4], 0);
+    let mut reduced = [[0; 256]; 4];
+    let mut at = 0;
     while at < 4 * 256 {
-        let (place, byte) = (at / 256, at % 256);
-        let (mut value, mut step) = ((byte as u32) << (8 * place), 0);
+        let place = at / 256;
+        let byte = at % 256;
+        let mut value = (byte as u32) << (8 * place);
+        let mut step = 0;
         while step < 32 {
             value = (value >> 1) ^ if value & 1 == 1 { POLYNOMIAL } else { 0 };
             step += 1;
@@ -120,9 +126,11 @@ const fn multiply(one: u32, other: u32) -> u32 {
 /// Multiplies without carries. Each ordinary multiplication gets only every fourth bit, so its carries stay in the gaps.
 const fn carryless(one: u32, other: u32) -> u64 {
     const EVERY_FOURTH: u64 = 0x1111_1111_1111_1111;
-    let (mut product, mut lane) = (0, 0);
+    let mut product = 0;
+    let mut lane = 0;
     while lane < 4 {
-        let (mut sum, mut left) = (0, 0);
+        let mut sum = 0;
+        let mut left = 0;
         while left < 4 {
             let right = (lane + 4 - left) % 4;
             sum ^= (one as u64 & EVERY_FOURTH << left) * (other as u64 & EVERY_FOURTH << right);

@@ -119,7 +119,8 @@ pub struct WalEntry {
 
 /// Splits a group's payload, which begins at `start_lsn`, into entries. An error says which part is malformed.
 pub fn entries(payload: &Bytes, start_lsn: u64) -> Result<Vec<WalEntry>, String> {
-    let (mut found, mut lsn) = (Vec::new(), start_lsn);
+    let mut found = Vec::new();
+    let mut lsn = start_lsn;
     for entry in EntryWalk::new(payload) {
         let RawEntry { head, start, end } = entry?;
         let payload = payload.slice(start + HEAD_BYTES..end);
@@ -160,7 +161,8 @@ impl<'a> EntryWalk<'a> {
     }
 
     fn read(&self) -> Result<RawEntry, String> {
-        let (start, rest) = (self.at, &self.payload[self.at..]);
+        let start = self.at;
+        let rest = &self.payload[self.at..];
         if rest.len() < HEAD_BYTES {
             return Err(format!("the head of the entry at byte {start} of its group is cut short"));
         }

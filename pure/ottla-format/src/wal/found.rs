@@ -66,7 +66,8 @@ impl FoundGroup {
 /// previous one.
 pub fn groups(wal_epoch: &WalEpochId, bytes: &[u8], file: usize, from_lsn: u64) -> Vec<FoundGroup> {
     let mut found = Vec::new();
-    let (mut position, mut least) = (0, from_lsn);
+    let mut position = 0;
+    let mut least = from_lsn;
     let mut expected_at = 0;
     while position + HEADER_BYTES <= bytes.len() {
         let parsed = match GroupHeader::parse(wal_epoch, &bytes[position..]) {

@@ -116,6 +116,8 @@ fn describe(
     o: i64,
     reason: &str,
 ) -> String {
-    let (group, topic, p) = (case.text(group), case.text(at.topic), at.p);
+    let group = case.text(group);
+    let topic = case.text(at.topic);
+    let p = at.p;
     format!("{group} at {topic}-{p}: the committed offset was reported as {o}, but {reason}")
 }

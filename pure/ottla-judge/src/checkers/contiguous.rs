@@ -15,12 +15,14 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
         for (o, v) in &facts.finals {
             if *o > expected {
                 found.add(|| {
-                    let (at, v) = (case.place(at), case.text(*v));
+                    let at = case.place(at);
+                    let v = case.text(*v);
                     format!("{at}: no records from {expected} on, then {v} at {o}")
                 });
             }
             if *o < expected - 1 {
-                let (at, v) = (case.place(at), case.text(*v));
+                let at = case.place(at);
+                let v = case.text(*v);
                 found.add(|| format!("{at}: {v} at {o} is before the log start"));
             }
             expected = expected.max(o + 1);

@@ -9,7 +9,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
     for (at, facts) in &case.places {
         let Some((_, start)) = facts.deleted.last() else { continue };
         for (o, v) in facts.finals.iter().take_while(|(o, _)| o < start) {
-            let (at, v) = (case.place(*at), case.text(*v));
+            let at = case.place(*at);
+            let v = case.text(*v);
             found.add(|| {
                 format!(
                     "{at}: {v} at {o} still exists, although records below {start} were deleted"
@@ -30,7 +31,9 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
             let before = facts.deleted.partition_point(|(t, _)| *t < read.since);
             let start = before.checked_sub(1).map_or(0, |last| facts.deleted[last].1);
             if read.o < start {
-                let (at, v, o) = (case.place(*at), case.text(read.v), read.o);
+                let at = case.place(*at);
+                let v = case.text(read.v);
+                let o = read.o;
                 found.add(|| format!("{at}: a consumer got {v} at {o}, although records below {start} were deleted"));
             }
         }

@@ -26,7 +26,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 && is_forgotten(case, RecordPlace { topic: *topic, id: *id, p: *p }, *o, *other_o))
         {
             found.add(|| {
-                let (v, topic) = (case.text(*v), case.text(*topic));
+                let v = case.text(*v);
+                let topic = case.text(*topic);
                 format!("{v} is at {o} of {topic}-{p} and again at {other_o} of {topic}-{other_p}")
             });
         }

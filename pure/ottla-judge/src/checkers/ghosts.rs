@@ -28,7 +28,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 sent_to.or_else(|| if is_final { topic_ids.get(&v).copied() } else { None });
             if topic_id.is_some_and(|topic_id| topic_id != at.id) {
                 found.add(|| {
-                    let (place, v) = (case.place(*at), case.text(v));
+                    let place = case.place(*at);
+                    let v = case.text(v);
                     let topic_id = topic_id.map_or("", |topic_id| case.text(topic_id));
                     format!("{place}: {v} at {o} belongs to the deleted topic with id {topic_id}")
                 });

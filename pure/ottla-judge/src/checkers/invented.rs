@@ -16,7 +16,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 continue;
             }
             found.add(|| {
-                let (place, v) = (case.place(*at), case.text(v));
+                let place = case.place(*at);
+                let v = case.text(v);
                 match sender {
                     None => format!("{place}: {v:?} at {o} was never sent"),
                     Some(sender) => {

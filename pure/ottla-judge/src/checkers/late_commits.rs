@@ -41,8 +41,10 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 let Some(since) = began.get(&(event.who, group, at.topic, at.p)) else { continue };
                 if owner.who != event.who && *since > owner.since {
                     found.add(|| {
-                        let (place, group) = (case.place(at), case.text(group));
-                        let (who, owner) = (case.text(event.who), case.text(owner.who));
+                        let place = case.place(at);
+                        let group = case.text(group);
+                        let who = case.text(event.who);
+                        let owner = case.text(owner.who);
                         format!("{place}: {who} committed {o} for {group}, but {owner} owns it")
                     });
                 }

@@ -23,12 +23,14 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 // The record at the acknowledged offset was deleted, but a duplicate was not.
                 Some(_) if case.may_be_deleted(at, facts, ack.o) => {}
                 Some(o) => found.add(|| {
-                    let (v, at) = (case.text(ack.v), case.place(at));
+                    let v = case.text(ack.v);
+                    let at = case.place(at);
                     format!("{at}: {v} was acknowledged at {}, but is at {o}", ack.o)
                 }),
                 None if case.may_be_deleted(at, facts, ack.o.max(0)) => {}
                 None => found.add(|| {
-                    let (v, at) = (case.text(ack.v), case.place(at));
+                    let v = case.text(ack.v);
+                    let at = case.place(at);
                     format!("{at}: {v}, acknowledged at {}, is lost; the log ends at {end}", ack.o)
                 }),
             }

@@ -14,7 +14,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 && o == other_o
             {
                 found.add(|| {
-                    let (one, other) = (case.text(*one), case.text(*other));
+                    let one = case.text(*one);
+                    let other = case.text(*other);
                     format!("{}: offset {o} has both {one} and {other}", case.place(*at))
                 });
             }

@@ -21,7 +21,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 && sender.nth < nth
             {
                 found.add(|| {
-                    let (v, before) = (case.text(*v), case.text(before));
+                    let v = case.text(*v);
+                    let before = case.text(before);
                     format!(
                         "{}: {v} at {o} was sent before {before}, but follows it",
                         case.place(*at)

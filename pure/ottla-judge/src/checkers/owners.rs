@@ -18,7 +18,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 if owner != member {
                     found.add(|| {
                         let place = case.place(at);
-                        let (one, other) = (case.text(owner), case.text(member));
+                        let one = case.text(owner);
+                        let other = case.text(member);
                         format!("{place}: both {one} and {other} own it in generation {generation}")
                     });
                 }

@@ -34,7 +34,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
                 let skips = o > before + 1 && !case.topic(at.topic).has_gaps;
                 if id == at.id && (o <= before || skips) {
                     found.add(|| {
-                        let (who, v) = (case.text(event.who), case.text(v));
+                        let who = case.text(event.who);
+                        let v = case.text(v);
                         format!("{}: {who} got {v} at {o} after offset {before}", case.place(at))
                     });
                 }

@@ -23,7 +23,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
     for (at, facts) in &case.places {
         for (v, o) in facts.values() {
             if refused.contains(&v) {
-                let (at, v) = (case.place(*at), case.text(v));
+                let at = case.place(*at);
+                let v = case.text(v);
                 found.add(|| format!("{at}: {v} was rejected, but is at {o}"));
             }
         }

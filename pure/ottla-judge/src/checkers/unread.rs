@@ -17,7 +17,8 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
         for (o, v) in reads {
             // If the offset has another value instead, the checker `one_value` reports that.
             if facts.final_at(o).is_none() && !case.may_be_deleted(at, facts, o) {
-                let (at, v) = (case.place(at), case.text(v));
+                let at = case.place(at);
+                let v = case.text(v);
                 found.add(|| format!("{at}: a consumer got {v} at {o}, but the record is lost"));
             }
         }

@@ -38,7 +38,9 @@ pub(super) fn check(case: &JudgedHistory<'_>, found: &mut FoundViolations) {
     for (txn, halves) in transactions {
         if let Halves { there: Some(there), missing: Some(missing) } = halves {
             found.add(|| {
-                let (txn, there, missing) = (case.text(txn), case.text(there), case.text(missing));
+                let txn = case.text(txn);
+                let there = case.text(there);
+                let missing = case.text(missing);
                 format!("transaction {txn}: consumers get {there}, but not {missing}")
             });
         }

@@ -34,8 +34,8 @@ impl Copied {
         if same == due.len() && same == copied.len() {
             return None;
         }
-        let (expected, found) =
-            (due.get(same), copies.iter().filter(|c| c.contains(COPY_SIGN)).nth(same));
+        let expected = due.get(same);
+        let found = copies.iter().filter(|c| c.contains(COPY_SIGN)).nth(same);
         let text = format!(
             "{partition}: the copies were committed up to offset {committed}; copy {same} is \
              {found:?} instead of {expected:?}"

@@ -178,7 +178,8 @@ impl Broker {
 
     /// A transaction of two records. Its client may not learn the outcome.
     fn transact(&mut self) {
-        let (number, at) = (self.transactions, RecordPlace::named("ledger", 0));
+        let number = self.transactions;
+        let at = RecordPlace::named("ledger", 0);
         self.transactions += 1;
         let txn = format!("x{number}");
         let values = [format!("{txn}:0"), format!("{txn}:1")];
@@ -205,7 +206,8 @@ impl Broker {
     }
 
     fn consume(&mut self) {
-        let (consumer, p) = (self.dice.below(CONSUMERS), self.dice.below(PARTITIONS));
+        let consumer = self.dice.below(CONSUMERS);
+        let p = self.dice.below(PARTITIONS);
         let who = format!("c{consumer}");
         let position = self.positions[consumer][p];
         if position < self.logs[p].start {
@@ -215,7 +217,8 @@ impl Broker {
         }
         let Some(v) = self.logs[p].values.get(position).cloned() else { return };
         self.positions[consumer][p] += 1;
-        let (at, since) = (self.at(p), self.events.len() as u64);
+        let at = self.at(p);
+        let since = self.events.len() as u64;
         self.add(&who, What::Read { at: place(&at), o: position as i64, v: &v, since });
     }
 
@@ -244,7 +247,9 @@ impl Broker {
 
     fn ask_committed(&mut self) {
         let p = self.dice.below(PARTITIONS);
-        let (at, o, since) = (self.at(p), self.committed[p], self.events.len() as u64);
+        let at = self.at(p);
+        let o = self.committed[p];
+        let since = self.events.len() as u64;
         self.add("c0", What::Committed { group: GROUP, at: place(&at), o, since });
     }
 
@@ -288,14 +293,17 @@ impl Broker {
     }
 
     fn close(&mut self) {
-        let (at, end) = (RecordPlace::named("ledger", 0), self.ledger.len() + self.transactions);
+        let at = RecordPlace::named("ledger", 0);
+        let end = self.ledger.len() + self.transactions;
         self.add("end", What::End { at, start: 0, end: end as i64 + 1 });
         for p in 0..PARTITIONS {
-            let (at, log) = (self.at(p), self.logs[p].clone());
+            let at = self.at(p);
+            let log = self.logs[p].clone();
             for (o, v) in log.values.iter().enumerate().skip(log.start) {
                 self.add("end", What::Final { at: place(&at), o: o as i64, v });
             }
-            let (start, end) = (log.start as i64, log.values.len() as i64);
+            let start = log.start as i64;
+            let end = log.values.len() as i64;
             self.add("end", What::End { at: place(&at), start, end });
         }
     }

@@ -46,14 +46,16 @@ pub(super) fn create(
         );
         return ControllerDecision::refuse(ErrorCode::PolicyViolation, message);
     }
-    let (mut new, mut results) = (BTreeSet::new(), Vec::new());
+    let mut new = BTreeSet::new();
+    let mut results = Vec::new();
     for creation in &request.creations {
         let checked = check(image, creation);
         if checked.is_ok() {
             new.extend(Some(acl_of(creation)).filter(|acl| !image.acls.contains(acl)));
         }
         let refusal = checked.err().unwrap_or(Refusal::bare(ErrorCode::None));
-        let (error_code, error_message) = (refusal.code.code(), refusal.message);
+        let error_code = refusal.code.code();
+        let error_message = refusal.message;
         results.push(AclCreationResult { error_code, error_message, ..Default::default() });
     }
     let ids = std::iter::repeat_with(|| soft.entropy.topic_id());
@@ -137,7 +139,8 @@ pub(super) fn delete(
     if request.filters.len() > RECORDS_MAX {
         return excessive();
     }
-    let (mut ids, mut matches) = (BTreeSet::<Uuid>::new(), 0);
+    let mut ids = BTreeSet::<Uuid>::new();
+    let mut matches = 0;
     let mut filter_results = Vec::with_capacity(request.filters.len());
     for selector in request.filters.iter().map(selector) {
         let mut result = DeleteAclsFilterResult { error_message: None, ..Default::default() };

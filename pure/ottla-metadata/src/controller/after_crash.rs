@@ -31,7 +31,8 @@ pub(super) fn find(
         ReplicaReport::Awaited if may_wait => return Winner::Awaited,
         _ => return Winner::Replica(candidate),
     };
-    let (mut is_awaited, mut has_second_complete) = (false, false);
+    let mut is_awaited = false;
+    let mut has_second_complete = false;
     for other in replicas.iter().copied().filter(|other| *other != candidate) {
         match leaders.may_lead(partition, other).then(|| leaders.reported(id, partition, other)) {
             Some(ReplicaReport::Log(log)) => {

@@ -28,7 +28,8 @@ pub(super) fn change(
     soft: &ControllerSoftState,
     changes: Vec<BalancerChange>,
 ) -> ControllerDecision {
-    let (mut records, mut changed) = (Vec::new(), BTreeSet::new());
+    let mut records = Vec::new();
+    let mut changed = BTreeSet::new();
     let outcomes = changes.into_iter().map(|BalancerChange { id, partition_epoch, replicas }| {
         if soft.config.ottla.balance != BalanceMode::On {
             return Err(Refusal::new(ErrorCode::PolicyViolation, "The balancer is not on."));

@@ -86,7 +86,8 @@ pub(super) fn find(
     among: Among,
 ) -> Winner {
     let mut holdings = Vec::with_capacity(replicas.len());
-    let (mut is_awaited, mut logs) = (false, Vec::new());
+    let mut is_awaited = false;
+    let mut logs = Vec::new();
     for replica in replicas.iter().copied() {
         let is_online = leaders.may_lead(partition, replica);
         let has_new_disk = leaders.replaced_directory(partition, replica).is_some();

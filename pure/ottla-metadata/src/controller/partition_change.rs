@@ -133,7 +133,8 @@ impl<'a> PartitionChange<'a> {
     /// Transfers the leadership to the successor that the leader has named, if that replica is available and either in sync or
     /// eligible. Otherwise nothing changes.
     pub(super) fn hand_over(mut self, offer: LeadershipOffer, leaders: &Leaders<'_>) -> Self {
-        let (leader, successor) = (self.partition.leader, offer.successor);
+        let leader = self.partition.leader;
+        let successor = offer.successor;
         let is_in_sync = self.partition.isr.contains(&successor) && self.isr.contains(&successor);
         let is_eligible = self.eligible.contains(&successor) && self.isr == self.partition.isr;
         if successor == leader
@@ -231,7 +232,8 @@ impl<'a> PartitionChange<'a> {
         if !self.rules.eligible_leader_replicas {
             // Eligible leader replicas are disabled. A partition that had no leader when they were disabled keeps its list of them
             // until it has a leader again.
-            let (replicas, unclean) = (&self.replicas, self.unclean_shutdown);
+            let replicas = &self.replicas;
+            let unclean = self.unclean_shutdown;
             let is_kept = self.partition.isr.is_empty();
             self.eligible.retain(|id| is_kept && replicas.contains(id) && unclean != Some(*id));
             return;

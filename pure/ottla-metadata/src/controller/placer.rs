@@ -79,7 +79,8 @@ impl Placer {
         let staying = open.iter().filter(|broker| !is_stopping(broker)).count();
         let names = Vec::from_iter(open.iter().map(|broker| broker.rack.as_deref()));
         let mut racks: BTreeMap<usize, Rack> = BTreeMap::new();
-        let (mut count, mut active) = (0, 0);
+        let mut count = 0;
+        let mut active = 0;
         for (broker, rack) in open.into_iter().zip(rack_numbers(&names)) {
             if is_stopping(broker) && factor <= staying {
                 continue;
@@ -114,7 +115,8 @@ impl Placer {
             self.shuffle(entropy);
             self.partition = 0;
         }
-        let (count, partition) = (self.racks.len(), self.partition);
+        let count = self.racks.len();
+        let partition = self.partition;
         let begin = self.first_rack % count;
         let mut replicas = Vec::with_capacity(factor);
         let mut leader_rack = None;

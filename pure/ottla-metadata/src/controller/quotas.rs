@@ -45,7 +45,8 @@ pub(super) fn alter(
         };
         decided.insert(entity, (entry, changes));
     }
-    let (mut records, mut entries) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut entries = Vec::new();
     for (entry, changes) in decided.into_values() {
         let refusal = changes.map_or_else(Refusal::invalid_request, |changes| {
             if !request.validate_only {
@@ -88,7 +89,8 @@ fn changes(
     if present.is_none() {
         check_entity(entity)?;
     }
-    let (mut keys, mut records) = (BTreeSet::new(), Vec::new());
+    let mut keys = BTreeSet::new();
+    let mut records = Vec::new();
     for op in ops {
         if !keys.insert(&op.key) {
             return Err("The request names a quota of this entity twice.".to_owned());

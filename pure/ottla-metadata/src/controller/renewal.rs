@@ -38,6 +38,7 @@ pub(super) fn renew_leader_epochs(
 
 /// A change that names a leader starts a new leader epoch, even if the leader stays the same.
 fn name_leader(id: PartitionId, leader: i32) -> MetadataRecord {
-    let (topic_id, partition_id) = (id.topic_id, id.partition);
+    let topic_id = id.topic_id;
+    let partition_id = id.partition;
     PartitionChangeRecord { partition_id, topic_id, leader, ..Default::default() }.into()
 }

@@ -112,7 +112,8 @@ impl ReportedLogs {
         now_ms: i64,
         time_limit_ms: i64,
     ) -> bool {
-        let (id, epoch) = (request.broker_id, request.broker_epoch);
+        let id = request.broker_id;
+        let epoch = request.broker_epoch;
         let reports = log_report::read(&request.unknown_tagged_fields);
         let is_known = |known: &Reporter| {
             known.broker_epoch == epoch && known.sends_reports == reports.is_some()

@@ -95,7 +95,8 @@ fn upsert(asked: &ScramCredentialUpsertion) -> Result<MetadataRecord, Refusal> {
         return Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
     }
     let iterations = asked.iterations.unsigned_abs();
-    let (salted, salt) = (&asked.salted_password, &asked.salt);
+    let salted = &asked.salted_password;
+    let salt = &asked.salt;
     let keys = ScramKeys::of_salted(mechanism, salted, salt, iterations);
     let record = UserScramCredentialRecord {
         name: asked.name.clone(),

@@ -43,7 +43,8 @@ pub(super) fn broker(
         let refusal = super::Refusal::new(ErrorCode::RequestTimedOut, message);
         return ControllerDecision { records, reply: ControllerReply::Refused(refusal) };
     }
-    let (broker_id, broker_epoch) = (id, broker.epoch);
+    let broker_id = id;
+    let broker_epoch = broker.epoch;
     let gone = UnregisterBrokerRecord { broker_id, broker_epoch, ..Default::default() };
     records.push(gone.into());
     soft.logs.forget(id);

@@ -90,7 +90,8 @@ fn update_one(
     version: i16,
     levels: &BTreeMap<&str, i16>,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
-    let (name, level) = (update.feature.as_str(), update.max_version_level);
+    let name = update.feature.as_str();
+    let level = update.max_version_level;
     let kind = match version {
         0 if update.allow_downgrade => SAFE_DOWNGRADE,
         0 => UPGRADE,

@@ -107,7 +107,8 @@ impl Configs {
         let resource = ConfigResource { resource_type, name: record.resource_name.to_string() };
         match &record.value {
             Some(value) => {
-                let (name, value) = (record.name.to_string(), value.to_string());
+                let name = record.name.to_string();
+                let value = value.to_string();
                 match self.by_resource.get_mut(&resource) {
                     Some(overrides) => drop(Arc::make_mut(overrides).insert(name, value)),
                     None => {

@@ -89,7 +89,8 @@ fn move_between(
     before: Option<BrokerIds>,
     after: Option<BrokerIds>,
 ) {
-    let (before, after) = (before.unwrap_or_default(), after.unwrap_or_default());
+    let before = before.unwrap_or_default();
+    let after = after.unwrap_or_default();
     for broker in before.iter().filter(|broker| !after.contains(broker)) {
         if let Some(set) = sets.get_mut(broker) {
             Arc::make_mut(set).remove(&id);

@@ -167,7 +167,8 @@ impl TopicsImage {
     ) -> Result<(), ReplayError> {
         let topic = self.topic_mut(record.topic_id)?;
         let Some(partition) = topic.partitions.get_mut(&record.partition_id) else {
-            let (topic, partition) = (topic.name.to_string(), record.partition_id);
+            let topic = topic.name.to_string();
+            let partition = record.partition_id;
             return Err(ReplayError::UnknownPartition { topic, partition });
         };
         let after = Arc::new(partition.merged(record));

@@ -12,7 +12,8 @@ pub struct QuotaWindow {
 impl QuotaWindow {
     /// From settings such as `quota.window.num` and `quota.window.size.seconds`.
     pub const fn new(samples: i32, seconds: i32) -> QuotaWindow {
-        let (samples, seconds) = (samples.unsigned_abs() as u64, seconds.unsigned_abs() as u64);
+        let samples = samples.unsigned_abs() as u64;
+        let seconds = seconds.unsigned_abs() as u64;
         QuotaWindow { samples, sample_ms: seconds * 1000 }
     }
 

@@ -29,8 +29,10 @@ fn set(image: &mut MetadataImage, parts: Parts, kind: QuotaKind, value: Option<f
 /// KAFKA-9658: after a quota is removed, the next less specific quota applies.
 #[test]
 fn the_next_level_holds_when_a_quota_is_removed() {
-    let (ann, users) = ((USER, Some("ann")), (USER, None));
-    let (app, apps) = ((CLIENT_ID, Some("app")), (CLIENT_ID, None));
+    let ann = (USER, Some("ann"));
+    let users = (USER, None);
+    let app = (CLIENT_ID, Some("app"));
+    let apps = (CLIENT_ID, None);
     let levels: [Parts; 8] = [
         &[ann, app],
         &[ann, apps],
@@ -87,7 +89,9 @@ fn the_throttle_time_is_the_excess_over_ten_seconds() {
 #[test]
 fn a_client_that_waits_as_told_gets_its_limit() {
     for amount in [2.0, 16.0, 100.0, 1000.0] {
-        let (mut meter, mut now_ms, mut sum) = (RateMeter::default(), 0, 0.0);
+        let mut meter = RateMeter::default();
+        let mut now_ms = 0;
+        let mut sum = 0.0;
         while now_ms < 600_000 {
             meter.add(WINDOW, now_ms, amount);
             sum += amount;

@@ -35,7 +35,8 @@ proptest! {
                 Step::Insert(k, v) => assert_eq!(map.insert(k, v), model.insert(k, v)),
                 Step::Remove(k) => assert_eq!(map.remove(&k), model.remove(&k)),
                 Step::Change(k, v) => {
-                    let (ours, theirs) = (map.get_mut(&k), model.get_mut(&k));
+                    let ours = map.get_mut(&k);
+                    let theirs = model.get_mut(&k);
                     assert_eq!(ours, theirs);
                     if let (Some(ours), Some(theirs)) = (map.get_mut(&k), model.get_mut(&k)) {
                         (*ours, *theirs) = (v, v);

@@ -127,7 +127,8 @@ prop_compose! {
         operation in 2..=11_i8,
         permission_type in DENY..=ALLOW,
     ) -> AclCreation {
-        let (principal, host) = (principal.into(), host.into());
+        let principal = principal.into();
+        let host = host.into();
         AclCreation { resource_type, principal, host, operation, permission_type, ..acl(pattern, &name) }
     }
 }
@@ -146,7 +147,8 @@ proptest! {
         for operation in removed {
             world.delete(DeleteAclsFilter { operation, ..filter(ANY, None) });
         }
-        let (image, ann) = (world.0.image(), ann("10.0.0.1", default));
+        let image = world.0.image();
+        let ann = ann("10.0.0.1", default);
         // No ACL has a `z`, so these names stand for all others.
         let named = acls.iter().map(|acl| acl.resource_name.to_string()).chain([String::new()]);
         let all: Vec<String> = named.flat_map(|name| [format!("{name}z"), name]).collect();
@@ -215,7 +217,8 @@ fn only_super_users_pass_a_denial_or_metadata_that_is_not_loaded() {
 
 #[test]
 fn invalid_acls_are_refused_and_duplicates_are_stored_once() {
-    let (mut world, good) = (World::new(), || acl(LITERAL, "t"));
+    let mut world = World::new();
+    let good = || acl(LITERAL, "t");
     let invalid = [
         acl(MATCH, "t"),
         acl(PREFIXED, ""),

@@ -20,8 +20,10 @@ pub fn excerpt(header: &BatchHeader, batch: &[u8], wanted: &[Range<i64>]) -> Opt
     }
     header.verify_crc(batch).ok()?;
     let has_gaps = i64::from(header.records_count) != header.next_offset() - header.base_offset;
-    let (mut kept, mut records_count) = (vec![0; BATCH_HEADER_SIZE], 0);
-    let (mut reader, mut ranges) = (VarintReader::new(batch, BATCH_HEADER_SIZE), wanted);
+    let mut kept = vec![0; BATCH_HEADER_SIZE];
+    let mut records_count = 0;
+    let mut reader = VarintReader::new(batch, BATCH_HEADER_SIZE);
+    let mut ranges = wanted;
     for index in 0..header.records_count {
         let from = reader.position();
         let length = usize::try_from(reader.varint().ok()?).ok()?;
@@ -49,7 +51,8 @@ pub fn excerpt(header: &BatchHeader, batch: &[u8], wanted: &[Range<i64>]) -> Opt
 
 fn offset_delta(record: &[u8]) -> Option<i32> {
     let mut reader = VarintReader::new(record, 0);
-    let (_attributes, _timestamp) = (reader.i8().ok()?, reader.varlong().ok()?);
+    let _attributes = reader.i8().ok()?;
+    let _timestamp = reader.varlong().ok()?;
     reader.varint().ok()
 }
 

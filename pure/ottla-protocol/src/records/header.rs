@@ -157,7 +157,8 @@ impl BatchHeader {
     /// Checks the CRC of the batch that this header belongs to.
     #[inline]
     pub fn verify_crc(&self, batch: &[u8]) -> Result<(), BatchError> {
-        let (needed, remaining) = (self.size_in_bytes(), batch.len());
+        let needed = self.size_in_bytes();
+        let remaining = batch.len();
         let covered =
             batch.get(ATTRIBUTES_AT..needed).ok_or(BatchError::Truncated { needed, remaining })?;
         match crc32c(covered) {

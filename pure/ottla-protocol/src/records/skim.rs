@@ -22,7 +22,9 @@ pub fn skim(header: &BatchHeader, mut body: &[u8]) -> Option<SkimmedRecords> {
     if header.records_count < 1 || header.timestamp_type() != TimestampType::CreateTime {
         return None;
     }
-    let (mut least, mut most, mut has_keys) = (i32::MAX, i32::MIN, true);
+    let mut least = i32::MAX;
+    let mut most = i32::MIN;
+    let mut has_keys = true;
     for index in 0..header.records_count.cast_unsigned() {
         let mut record = slice(&mut body)??.get(1..)?;
         let delta = number(&mut record)?;
@@ -111,7 +113,8 @@ mod tests {
                 builder.push(*time, key.as_deref(), value.as_deref(), &headers);
             }
             let batch = builder.build();
-            let (header, body) = (BatchHeader::parse(&batch).unwrap(), &batch[BATCH_HEADER_SIZE..]);
+            let header = BatchHeader::parse(&batch).unwrap();
+            let body = &batch[BATCH_HEADER_SIZE..];
             prop_assert_eq!(skim(&header, body), Some(read(&header, body).unwrap()));
             prop_assert_eq!(skim(&header, &[body, &[byte]].concat()), None);
             for at in 0..body.len() {

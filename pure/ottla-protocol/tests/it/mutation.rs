@@ -49,7 +49,8 @@ fn try_message<M: Message>(bytes: Bytes, version: i16) -> bool {
 fn damaged_messages_never_panic() {
     let all = vectors();
     let mut random = Random::new(2026);
-    let (mut tried, mut read) = (0, 0);
+    let mut tried = 0;
+    let mut read = 0;
     macro_rules! each {
         ($message:ident) => {
             for vector in all.get($message::NAME).into_iter().flatten() {

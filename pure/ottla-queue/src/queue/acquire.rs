@@ -139,8 +139,10 @@ impl SharedQueue {
 
     /// The maximum number of records that this fetch may acquire, and the offset below which they must lie.
     fn allowance(&self, terms: &AcquireParams) -> (i64, i64) {
-        let (sums, locks_max) = (self.spans.sums(), self.rules.locks_max);
-        let (start, end) = (self.spans.start(), self.spans.end());
+        let sums = self.spans.sums();
+        let locks_max = self.rules.locks_max;
+        let start = self.spans.start();
+        let end = self.spans.end();
         let mut upper = terms.upper.min(self.servable_end());
         if self.rules.scans() {
             upper = upper.min(self.scanned);
@@ -159,7 +161,8 @@ impl SharedQueue {
 
     /// The available ranges below `upper` whose state the share coordinator has room to store.
     fn servable(&self, upper: i64) -> impl Iterator<Item = OffsetSpan> {
-        let (storable_end, mut passed_over) = (self.storable_end(), 0);
+        let storable_end = self.storable_end();
+        let mut passed_over = 0;
         let below = self.spans.available().take_while(move |span| span.offsets.start < upper);
         let judged = below.map_while(move |mut span| {
             span.offsets.end = span.offsets.end.min(upper);
@@ -208,7 +211,8 @@ impl SharedQueue {
                 (span.offsets.start, left) = (end, left - (end - first));
             }
         }
-        let (first, upper) = (self.spans.end(), upper.min(self.storable_end()));
+        let first = self.spans.end();
+        let upper = upper.min(self.storable_end());
         let left = if self.memory_limit().is_some() { 0 } else { left };
         choice.fresh = first..upper.min(first.saturating_add(left)).max(first);
         choice
@@ -245,7 +249,8 @@ impl SharedQueue {
         if fresh.is_empty() || self.rules.reorders() {
             return [fresh].into_iter().filter(|fresh| !fresh.is_empty()).collect();
         }
-        let (mut in_flight_batches, mut in_flight) = (Vec::new(), fresh.clone());
+        let mut in_flight_batches = Vec::new();
+        let mut in_flight = fresh.clone();
         for batch in reading.batches.iter().map(|batch| batch.offsets()) {
             if batch.start >= fresh.end {
                 break;
@@ -265,6 +270,7 @@ impl SharedQueue {
 }
 
 fn listed(offsets: &Range<i64>, delivery_count: i16) -> AcquiredRecords {
-    let (first_offset, last_offset) = (offsets.start, offsets.end - 1);
+    let first_offset = offsets.start;
+    let last_offset = offsets.end - 1;
     AcquiredRecords { first_offset, last_offset, delivery_count, ..Default::default() }
 }

@@ -38,7 +38,8 @@ impl SharedQueue {
         max_bytes: usize,
         keeps_first: bool,
     ) -> LogReading {
-        let (mut excerpts, mut end) = (VecDeque::new(), i64::MIN);
+        let mut excerpts = VecDeque::new();
+        let mut end = i64::MIN;
         for range in &wanted {
             if range.start >= end
                 && let Some((_, batch)) = self.ahead.batches.range(..=range.start).next_back()
@@ -88,7 +89,8 @@ impl SharedQueue {
     /// result is empty if none of them waits for a timer, because records that are all available are read in order and need no
     /// cache.
     fn due_within(&self, offsets: Range<i64>, monotonic_ms: i64, wall_ms: i64) -> Vec<Range<i64>> {
-        let (mut due, mut has_timer) = (Vec::<Range<i64>>::new(), false);
+        let mut due = Vec::<Range<i64>>::new();
+        let mut has_timer = false;
         for span in self.spans.within(offsets) {
             match span.state {
                 SpanState::Available => {}

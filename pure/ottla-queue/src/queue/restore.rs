@@ -70,7 +70,8 @@ impl SharedQueue {
 
     fn resume(&mut self) {
         for span in self.spans.within(self.spans.start()..self.spans.end()) {
-            let (offsets, count) = (span.offsets, span.count);
+            let offsets = span.offsets;
+            let count = span.count;
             match span.state {
                 SpanState::Available if count > 0 => {
                     if !self.rules.reorders() {

@@ -128,7 +128,8 @@ impl TestQueue {
         is_exact: bool,
     ) -> Vec<Got> {
         let terms = AcquireParams { max_records, batch_size, is_exact, upper: self.log_end };
-        let (rules, mut fills) = (self.queue.rules.clone(), true);
+        let rules = self.queue.rules.clone();
+        let mut fills = true;
         while let Some(step) = self.queue.next_step(&terms, std::mem::take(&mut fills)) {
             match step {
                 QueueStep::Scan(offsets) => {

@@ -12,7 +12,8 @@ fn partitions(indexes: &[i32]) -> Vec<SessionPartition> {
 
 #[test]
 fn epochs_count_up_and_rotate_the_partitions() {
-    let (mut table, ann) = (ShareSessionTable::default(), key("ann"));
+    let mut table = ShareSessionTable::default();
+    let ann = key("ann");
     assert_eq!(table.resume(&ann, 1, &[], &[]), Err(ErrorCode::ShareSessionNotFound));
     table.open(&ann, 1, &partitions(&[0, 1, 1, 2]), 1).unwrap();
     for wrong in [0, 2, -2] {
@@ -26,7 +27,8 @@ fn epochs_count_up_and_rotate_the_partitions() {
 /// Regression test for KAFKA-19950.
 #[test]
 fn a_new_session_keeps_the_locks_and_outlasts_the_old_connection() {
-    let (mut table, ann) = (ShareSessionTable::default(), key("ann"));
+    let mut table = ShareSessionTable::default();
+    let ann = key("ann");
     let first = table.open(&ann, 1, &[], 1).unwrap();
     assert_eq!(table.open(&key("bob"), 2, &[], 1), Err(ErrorCode::ShareSessionLimitReached));
     assert_eq!(table.open(&ann, 2, &[], 1).unwrap().holder, first.holder);
@@ -38,7 +40,9 @@ fn a_new_session_keeps_the_locks_and_outlasts_the_old_connection() {
 
 #[test]
 fn an_answer_lists_new_partitions_and_the_end_of_an_error() {
-    let (mut table, ann, all) = (ShareSessionTable::default(), key("ann"), partitions(&[0]));
+    let mut table = ShareSessionTable::default();
+    let ann = key("ann");
+    let all = partitions(&[0]);
     table.open(&ann, 1, &all, 1).unwrap();
     let listed =
         [false, false, true, false, false].map(|has_error| table.lists(&ann, all[0], has_error));
@@ -47,7 +51,8 @@ fn an_answer_lists_new_partitions_and_the_end_of_an_error() {
 
 #[test]
 fn a_session_has_a_limit_of_partitions() {
-    let (mut table, ann) = (ShareSessionTable::default(), key("ann"));
+    let mut table = ShareSessionTable::default();
+    let ann = key("ann");
     let all = partitions(&(0..=PARTITIONS_MAX as i32).collect::<Vec<_>>());
     assert_eq!(table.open(&ann, 1, &all, 1), Err(ErrorCode::InvalidRequest));
     table.open(&ann, 1, &all[1..], 1).unwrap();
@@ -56,7 +61,8 @@ fn a_session_has_a_limit_of_partitions() {
 
 #[test]
 fn a_worker_arrives_at_new_partitions_and_after_a_long_pause_at_all() {
-    let (mut table, ann) = (ShareSessionTable::default(), key("ann"));
+    let mut table = ShareSessionTable::default();
+    let ann = key("ann");
     table.open(&ann, 1, &partitions(&[0]), 1).unwrap();
     assert_eq!(table.arrivals(&ann, 0, 45_000), partitions(&[0]));
     table.resume(&ann, 1, &partitions(&[0, 1]), &[]).unwrap();

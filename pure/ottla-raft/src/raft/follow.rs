@@ -178,7 +178,8 @@ impl Raft {
         let position = copying.position;
         copying.position += received;
         copying.is_whole = copying.position == piece.size;
-        let (snapshot, last) = (piece.snapshot, copying.is_whole);
+        let snapshot = piece.snapshot;
+        let last = copying.is_whole;
         out.push(RaftAction::WriteSnapshot { snapshot, position, bytes: piece.bytes, last });
         self.fetched(now_ms);
         true

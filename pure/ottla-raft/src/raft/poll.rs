@@ -203,7 +203,8 @@ impl Raft {
     }
 
     fn fetch_request(&self) -> QuorumRequest {
-        let (replica, epoch) = (self.me, self.election.epoch);
+        let replica = self.me;
+        let epoch = self.election.epoch;
         if let RaftRole::Follower(follower) = &self.role
             && let Some(copying) = follower.copying
         {

@@ -41,7 +41,8 @@ impl Raft {
             if !endpoints.is_empty() {
                 self.leader_endpoints = endpoints;
                 self.role = self.follower(now_ms);
-                let (epoch, leader) = (known.epoch, Some(leader));
+                let epoch = known.epoch;
+                let leader = Some(leader);
                 out.push(RaftAction::LeaderChanged { epoch, leader, is_me: false });
             }
         }

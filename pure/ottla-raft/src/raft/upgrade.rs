@@ -26,7 +26,8 @@ impl Raft {
                 return out.push(RaftAction::Reply { token, reply });
             }
         };
-        let (base_offset, epoch) = (self.log.end, self.election.epoch);
+        let base_offset = self.log.end;
+        let epoch = self.election.epoch;
         self.log.append(epoch, 2);
         self.voters.add(base_offset + 1, set.clone());
         let check_quorum_ms = self.settings.check_quorum_ms();

@@ -159,7 +159,8 @@ impl Raft {
             }
         };
         assert!(set.overlaps(self.voters.latest()), "only one voter changes at a time");
-        let (base_offset, epoch) = (self.log.end, self.election.epoch);
+        let base_offset = self.log.end;
+        let epoch = self.election.epoch;
         self.log.append(epoch, 1);
         self.voters.add(base_offset, set.clone());
         let check_quorum_ms = self.settings.check_quorum_ms();

@@ -117,7 +117,8 @@ impl LeaderRole {
         self.contacted.retain(|key| self.voters.contains_key(key));
         // A removed voter may continue as an observer, and an added one was an observer.
         self.observers.extend(known);
-        let (me, voters) = (self.me, &self.voters);
+        let me = self.me;
+        let voters = &self.voters;
         self.observers.retain(|key, _| *key != me && !voters.contains_key(key));
     }
 

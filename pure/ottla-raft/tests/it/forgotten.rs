@@ -46,7 +46,8 @@ fn ends(diverging: Option<OffsetAndEpoch>, snapshot: Option<OffsetAndEpoch>) -> 
     let mut out = Vec::new();
     let mut raft = Raft::new(0, observer(log), &mut out);
     let Some(RaftAction::Send { correlation, .. }) = out.pop() else { panic!("it fetches") };
-    let (error, endpoints) = (ErrorCode::None, Endpoints::new());
+    let error = ErrorCode::None;
+    let endpoints = Endpoints::new();
     let answer = ResponseStatus { error, epoch: EPOCH, leader: Some(LEADER), endpoints };
     let fetch =
         FetchAnswer { answer, high_watermark: 90, diverging, snapshot, batches: Vec::new() };

@@ -93,7 +93,8 @@ impl PartialEq for State {
 impl fmt::Debug for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let role = |(id, replica): (&NodeId, &Replica)| {
-            let (raft, disk) = (&replica.raft, &replica.disk);
+            let raft = &replica.raft;
+            let disk = &replica.disk;
             format!(
                 "{id}: {:?} {:?} log {} synced {}",
                 raft.role(),

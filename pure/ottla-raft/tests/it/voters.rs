@@ -101,7 +101,8 @@ fn asked(out: &mut Vec<RaftAction>) -> Vec<(NodeId, u64)> {
 /// after a pause.
 #[test]
 fn a_voter_with_a_new_disk_is_asked_again_after_a_pause() {
-    let (start, mut out) = (first_of_three(), Vec::new());
+    let start = first_of_three();
+    let mut out = Vec::new();
     let settings = start.settings;
     let mut raft = Raft::new(0, start, &mut out);
     let now_ms = settings.election_timeout_ms + settings.election_backoff_max_ms;

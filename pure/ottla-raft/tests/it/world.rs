@@ -136,7 +136,8 @@ impl World {
     }
 
     fn add_node(&mut self, id: NodeId) {
-        let (disk, open) = (Disk::empty(), BTreeMap::new());
+        let disk = Disk::empty();
+        let open = BTreeMap::new();
         self.nodes.insert(id, Node { raft: None, disk, generation: 0, open, known_leader: None });
         self.start(id);
     }
@@ -223,7 +224,8 @@ impl World {
     /// Like `ask`, for any event that the state machine replies to.
     pub(crate) fn ask_with(&mut self, id: NodeId, event: impl FnOnce(RaftToken) -> RaftEvent) {
         self.tokens += 1;
-        let (token, nobody) = (RaftToken(self.tokens), NodeId(0));
+        let token = RaftToken(self.tokens);
+        let nobody = NodeId(0);
         self.nodes.get_mut(&id).unwrap().open.insert(token, (nobody, 0, false));
         self.event(id, event(token));
     }
@@ -318,7 +320,8 @@ impl World {
     /// Tells the node that its leader's machine refuses connections, whether or not the leader is really down.
     pub(crate) fn miss_leader(&mut self, id: NodeId) {
         let Some(raft) = &self.nodes[&id].raft else { return };
-        let (leader, epoch) = (raft.election().leader, raft.election().epoch);
+        let leader = raft.election().leader;
+        let epoch = raft.election().epoch;
         if let Some(leader) = leader {
             self.event(id, RaftEvent::LeaderGone { leader, epoch });
         }
@@ -445,7 +448,8 @@ impl World {
         let FetchReply { answer, high_watermark, diverging, snapshot, read, .. } = reply;
         let disk = &self.nodes[&id].disk;
         if of_snapshot && read.is_none() {
-            let (snapshot, bytes) = (OffsetAndEpoch::default(), Bytes::new());
+            let snapshot = OffsetAndEpoch::default();
+            let bytes = Bytes::new();
             let refusal = SnapshotAnswer { answer, snapshot, size: 0, position: 0, bytes };
             return QuorumResponse::FetchSnapshot(refusal);
         }

@@ -62,7 +62,8 @@ fn records_that_the_leader_cannot_check_are_dropped() {
         (committed, LeaderResponse::Overlapping { log_start: 30 }, restart),
     ];
     for (log, answer, expected) in table {
-        let (mut follower, mut out) = (follower(), Vec::new());
+        let mut follower = follower();
+        let mut out = Vec::new();
         let point = follower.fetch_point(0, &log).unwrap();
         follower.handle(0, &log, FollowerEvent::Answered { point, answer }, &mut out);
         assert_eq!(out, expected, "{log:?}, {answer:?}");

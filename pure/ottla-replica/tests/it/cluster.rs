@@ -93,7 +93,8 @@ impl Cluster {
         self.nodes[id].log.sync();
         self.lead(id, |node, now_ms, out| {
             let Role::Leader(leader) = &mut node.role else { return };
-            let (durable_end, log_end) = (node.log.durable as i64, node.log.end() as i64);
+            let durable_end = node.log.durable as i64;
+            let log_end = node.log.end() as i64;
             leader.handle(now_ms, leader::LeaderEvent::Durable { durable_end, log_end }, out);
         });
     }
@@ -183,7 +184,8 @@ impl Cluster {
             && leader.leader_epoch() == self.controller.now().leader_epoch
         {
             let start = node.log.start();
-            let (own, committed) = (&node.log.records()[start..], &self.committed[start..]);
+            let own = &node.log.records()[start..];
+            let committed = &self.committed[start..];
             let has_all = own.starts_with(committed);
             assert!(has_all, "seed {}: the leader lacks committed records", self.seed);
         }
@@ -364,7 +366,8 @@ impl Cluster {
         );
         for node in &self.nodes {
             let start = node.log.start().max(leader.start());
-            let (own, leaders) = (&node.log.records()[start..], &leader.records()[start..]);
+            let own = &node.log.records()[start..];
+            let leaders = &leader.records()[start..];
             assert_eq!(own, leaders, "seed {seed}: node {}", node.id);
             assert_eq!(node.log.high_watermark, leader.high_watermark, "seed {seed}");
         }

@@ -96,8 +96,11 @@ impl fmt::Debug for State {
         let now = self.world.controller.now();
         write!(f, "leader {} epoch {} isr {:?}", now.leader, now.leader_epoch, now.isr)?;
         for node in &self.world.nodes {
-            let (log, id) = (&node.log, node.id);
-            let (records, durable, mark) = (log.records(), log.durable, log.high_watermark);
+            let log = &node.log;
+            let id = node.id;
+            let records = log.records();
+            let durable = log.durable;
+            let mark = log.high_watermark;
             write!(f, " | {id} up {} {records:?} durable {durable} committed {mark}", node.is_up)?;
         }
         write!(f, " | {:?}", self.world.violation)
@@ -233,7 +236,8 @@ impl World {
                 self.nodes[id].log.sync();
                 self.lead(id, |node, now_ms, out| {
                     let Role::Leader(leader) = &mut node.role else { return };
-                    let (durable_end, log_end) = (node.log.durable as i64, node.log.end() as i64);
+                    let durable_end = node.log.durable as i64;
+                    let log_end = node.log.end() as i64;
                     let durable = leader::LeaderEvent::Durable { durable_end, log_end };
                     leader.handle(now_ms, durable, out);
                 });

@@ -148,7 +148,8 @@ impl Node {
         if leader.leader_epoch() != point.leader_epoch || !is_known {
             return answer(Found::Refused);
         }
-        let (log_start, log_end) = (self.log.start() as i64, self.log.end() as i64);
+        let log_start = self.log.start() as i64;
+        let log_end = self.log.end() as i64;
         if point.last_fetched_epoch >= 0 {
             let end = self.log.end_of(point.last_fetched_epoch);
             if end.epoch < 0 {
@@ -192,7 +193,8 @@ impl Node {
     ) {
         let Role::Follower(follower) = &mut self.role else { return };
         let bounds = self.log.bounds();
-        let (mut records, mut leader_bounds) = (Vec::new(), None);
+        let mut records = Vec::new();
+        let mut leader_bounds = None;
         let answer = match response.found {
             Found::Records { records: found, high_watermark, log_start } => {
                 records = found;
@@ -267,7 +269,8 @@ impl Node {
             AlterResponse::Refused => AlterOutcome::Refused,
             AlterResponse::Unknown => AlterOutcome::Unknown,
         };
-        let (leader_epoch, partition_epoch) = (proposal.leader_epoch, proposal.partition_epoch);
+        let leader_epoch = proposal.leader_epoch;
+        let partition_epoch = proposal.partition_epoch;
         let altered = Altered { leader_epoch, partition_epoch, outcome };
         leader.handle(now_ms, leader::LeaderEvent::Altered(altered), out);
     }

@@ -95,7 +95,8 @@ impl IssuerKey {
         };
         let signs = text("use").is_none_or(|purpose| purpose == "sig")
             && key["key_ops"].as_array().is_none_or(|all| all.iter().any(|one| one == "verify"));
-        let (id, algorithm) = (text("kid").map(str::to_owned), text("alg").map(str::to_owned));
+        let id = text("kid").map(str::to_owned);
+        let algorithm = text("alg").map(str::to_owned);
         signs.then_some(IssuerKey { id, algorithm, numbers })
     }
 

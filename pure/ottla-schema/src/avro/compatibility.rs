@@ -77,7 +77,8 @@ impl<'a> AvroResolution<'a> {
     }
 
     fn compare(&mut self, reader_at: usize, writer_at: usize) -> bool {
-        let (reader, writer) = (&self.reader.types[reader_at], &self.writer.types[writer_at]);
+        let reader = &self.reader.types[reader_at];
+        let writer = &self.writer.types[writer_at];
         match (&reader.shape, &writer.shape) {
             (_, AvroShape::Union(branches)) => {
                 branches.iter().filter(|of| !self.reads(reader_at, **of)).count() == 0
@@ -169,12 +170,14 @@ impl<'a> AvroResolution<'a> {
     }
 
     fn some_branch_reads(&mut self, branches: &[usize], writer_at: usize) -> bool {
-        let (types, writer) = (&self.reader.types, &self.writer.types[writer_at]);
+        let types = &self.reader.types;
+        let writer = &self.writer.types[writer_at];
         self.steps += branches.len() / 16;
         if self.steps > MAX_COMPARISON_STEPS {
             return false;
         }
-        let (found_before, mut tried) = (self.found.len(), false);
+        let found_before = self.found.len();
+        let mut tried = false;
         for branch in branches
             .iter()
             .filter(|of| kinds_match(&types[**of], writer) && names_match(&types[**of], writer))

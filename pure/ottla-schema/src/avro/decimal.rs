@@ -13,7 +13,8 @@ pub(crate) fn decimal_text(bytes: &[u8], scale: usize) -> Option<String> {
     if negative {
         negate(&mut magnitude);
     }
-    let (mut start, mut digits) = (0, Vec::new());
+    let mut start = 0;
+    let mut digits = Vec::new();
     while let Some(zeros) = magnitude[start..].iter().position(|byte| *byte != 0) {
         start += zeros;
         if magnitude.len() - start > MAX_DECIMAL_DIGITS / 2 {

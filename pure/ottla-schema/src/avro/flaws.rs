@@ -7,7 +7,8 @@ use crate::limits::{MAX_COMPARISON_STEPS, MAX_PAYLOAD_DEPTH};
 
 impl AvroSchema {
     pub(crate) fn flaws(&self) -> Vec<SchemaError> {
-        let (mut flaws, mut steps) = (Vec::new(), MAX_COMPARISON_STEPS);
+        let mut flaws = Vec::new();
+        let mut steps = MAX_COMPARISON_STEPS;
         for this in &self.types[self.first_own..] {
             let Some(name) = &this.name else { continue };
             let mut words: Vec<&str> = name.full.split('.').collect();

@@ -276,10 +276,12 @@ impl<'a> JsonInclusion<'a> {
     /// Whether two subschemas have the same keywords all the way down. Most of a new version is unchanged.
     fn is_same(&mut self, reader: usize, writer: usize) -> bool {
         // This is a breadth-first search. Each pair of subschemas is stored with the index of its parent pair.
-        let (mut pairs, mut seen, mut next) =
-            (vec![((reader, writer), 0)], BTreeSet::from([(reader, writer)]), 0);
+        let mut pairs = vec![((reader, writer), 0)];
+        let mut seen = BTreeSet::from([(reader, writer)]);
+        let mut next = 0;
         while let Some((pair, _)) = pairs.get(next).copied() {
-            let (ours, theirs) = (&self.reader.nodes[pair.0], &self.writer.nodes[pair.1]);
+            let ours = &self.reader.nodes[pair.0];
+            let theirs = &self.writer.nodes[pair.1];
             let known = self.same.get(&pair).copied();
             let alike = || {
                 ours.checks == theirs.checks

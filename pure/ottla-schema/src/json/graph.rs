@@ -65,7 +65,8 @@ impl SchemaGraph {
         let resolver =
             resolver.in_subresource(draft.create_resource_ref(root)).map_err(unresolved)?;
         let mut positions = BTreeMap::from([(std::ptr::from_ref(root), 0)]);
-        let (mut pending, mut nodes) = (VecDeque::from([(root, resolver, draft)]), Vec::new());
+        let mut pending = VecDeque::from([(root, resolver, draft)]);
+        let mut nodes = Vec::new();
         while let Some((value, resolver, draft)) = pending.pop_front() {
             let Subschema { checks, has_default, below } = Subschema::read(value, draft)?;
             let mut children = Vec::new();
@@ -140,7 +141,8 @@ impl SchemaGraph {
         if let Some(extent) = known[at] {
             return Ok(extent);
         }
-        let (mut height, mut size) = (0, 1_usize);
+        let mut height = 0;
+        let mut size = 1_usize;
         for child in IN_PLACE.iter().flat_map(|keyword| self.nodes[at].all(keyword)) {
             let below = self.in_place_extent(child, depth + 1, known)?;
             (height, size) = (height.max(below.0 + 1), size.saturating_add(below.1));

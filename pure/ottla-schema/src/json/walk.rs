@@ -86,7 +86,8 @@ impl SchemaWalk<'_> {
             self.require(passes, || check.refusal(value))?;
         }
         if let (Some(pattern), Value::String(text)) = (node.pattern, value) {
-            let (passes, source) = (self.matches(pattern, text)?, &self.schema.patterns[pattern].0);
+            let passes = self.matches(pattern, text)?;
+            let source = &self.schema.patterns[pattern].0;
             self.require(passes, || format!("the value does not match \"{source}\""))?;
         }
         Ok(())

@@ -40,7 +40,9 @@ impl TrialSearch<'_> {
     /// Runs a program from position `at`, and returns the end of its first match. The remaining alternatives of that run are then
     /// dropped.
     fn run(&mut self, number: u32, mut at: usize) -> Result<Option<usize>, OutOfSteps> {
-        let (pattern, floor, mut place) = (self.pattern, self.trail.len(), 0);
+        let pattern = self.pattern;
+        let floor = self.trail.len();
+        let mut place = 0;
         let program = &pattern.programs[number as usize];
         loop {
             self.ops.spend(1)?;
@@ -111,7 +113,8 @@ impl TrialSearch<'_> {
         any_case: bool,
         at: usize,
     ) -> Result<Option<usize>, OutOfSteps> {
-        let (start, end) = (self.slots[2 * group as usize], self.slots[2 * group as usize + 1]);
+        let start = self.slots[2 * group as usize];
+        let end = self.slots[2 * group as usize + 1];
         let wanted = self.text.get(start..end).unwrap_or_default();
         self.ops.spend(wanted.len())?;
         let (from, next) = match self.pattern.programs[number as usize].is_backward {

@@ -285,7 +285,8 @@ impl PatternCompiler<'_> {
             }
         }
         if is_endless {
-            let (fork, slot) = (to.reserve(), self.made.slots as u32);
+            let fork = to.reserve();
+            let slot = self.made.slots as u32;
             self.made.slots += 1;
             self.hold(2 * size_of::<PatternOp>())?;
             to.code.extend(self.made.backtracks.then_some(PatternOp::Save(slot)));
@@ -341,7 +342,8 @@ impl PatternProgram {
     }
 
     fn fork_past_end(&mut self, at: usize, prefers_next: bool) {
-        let (next, end) = (at as u32 + 1, self.code.len() as u32);
+        let next = at as u32 + 1;
+        let end = self.code.len() as u32;
         self.code[at] =
             if prefers_next { PatternOp::Fork(next, end) } else { PatternOp::Fork(end, next) };
     }

@@ -61,7 +61,8 @@ impl Dice {
         if depth == 0 {
             return format!("{atom}{count}");
         }
-        let (one, other) = (self.pattern(depth - 1), self.pattern(depth - 1));
+        let one = self.pattern(depth - 1);
+        let other = self.pattern(depth - 1);
         match self.pick(&["", "", "|", "(", "(?=", "(?!", "(?<=", "(?<!", "^", "$"]) {
             "" => one + &other,
             "|" => format!("(?:{one}|{other})"),

@@ -84,8 +84,10 @@ fn check_members<'a>(
 }
 
 fn depth(option: &UninterpretedOption) -> usize {
-    let (text, mut at, mut level, mut deepest) =
-        (option.aggregate_value().as_bytes(), 0, 0_usize, 0);
+    let text = option.aggregate_value().as_bytes();
+    let mut at = 0;
+    let mut level = 0_usize;
+    let mut deepest = 0;
     while let Some(byte) = text.get(at) {
         match byte {
             b'{' | b'<' => level += 1,

@@ -12,7 +12,8 @@ use crate::limits::{MAX_COMPARISON_STEPS, MAX_INCOMPATIBILITIES};
 impl ProtobufSchema {
     pub(crate) fn cannot_read(&self, writer: &Self) -> Vec<Incompatibility> {
         let mut comparison = MessageComparison::default();
-        let (ours, theirs) = (self.resolved.package_name(), writer.resolved.package_name());
+        let ours = self.resolved.package_name();
+        let theirs = writer.resolved.package_name();
         if ours != theirs {
             comparison.refuse(
                 "",

@@ -151,8 +151,8 @@ impl<'a> ProtobufDecoder<'a> {
 
     /// The entries are sorted, so that equal maps give the same text. Of two with one key, the last counts.
     fn map(&mut self, entry: &MessageDescriptor, own: &[WireField<'_>]) -> Decoded {
-        let (key, value) =
-            (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let key = entry.map_entry_key_field().kind();
+        let value = entry.map_entry_value_field().kind();
         let mut entries = BTreeMap::new();
         for one in own {
             let mut found = self.fields_of(entry, std::slice::from_ref(one))?;

@@ -32,8 +32,11 @@ pub(super) fn as_proto3(text: &str) -> Result<Option<(String, String)>, SchemaEr
         return Err(SchemaError::new(format_args!("the edition {quoted} is not 2023 or 2024")));
     }
     let mut rewritten = "\n".repeat(text[..at].matches('\n').count()) + "syntax = \"proto3\"";
-    let (mut copied, mut before, mut is_reserving) = (at + quoted.len(), "", false);
-    let (is_2024, mut keyword) = (edition == "2024", None);
+    let mut copied = at + quoted.len();
+    let mut before = "";
+    let mut is_reserving = false;
+    let is_2024 = edition == "2024";
+    let mut keyword = None;
     while let Some((at, token)) = tokens.next() {
         let after = tokens.peek().map_or("", |(_, next)| next);
         let replacement = match (before, token, after) {
@@ -156,8 +159,8 @@ fn lower_message(
 /// Returns whether the field has implicit presence, unless it is a message.
 fn lower_field(field: &mut FieldDescriptorProto, outer: FieldFeatures, is_of_map: bool) -> bool {
     let own = || field.options.iter().flat_map(|options| &options.uninterpreted_option);
-    let (features, says_packed) =
-        (outer.with(own()), own().any(|one| option_name(one) == "packed"));
+    let features = outer.with(own());
+    let says_packed = own().any(|one| option_name(one) == "packed");
     let is_list = field.label() == Label::Repeated;
     if field.type_name.is_some() && features.is_delimited && !is_of_map {
         field.set_type(Type::Group);
@@ -204,7 +207,8 @@ fn part_json_names(message: &mut DescriptorProto) {
 
 /// Splits a text into words, strings and single punctuation characters, each with its byte offset.
 fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> + Clone {
-    let (bytes, mut at) = (text.as_bytes(), 0);
+    let bytes = text.as_bytes();
+    let mut at = 0;
     std::iter::from_fn(move || {
         while let Some(skipped) = comment_length(&bytes[at..])
             .or(bytes.get(at).filter(|byte| byte.is_ascii_whitespace()).map(|_| 1))

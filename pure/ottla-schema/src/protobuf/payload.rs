@@ -64,7 +64,8 @@ impl ProtobufSchema {
 
     /// The one message that the path can mean and that the payload is valid for.
     fn message_of(&self, path: &[i32], payload: &[u8]) -> Result<MessageDescriptor, PayloadError> {
-        let (mut fitting, mut refusal) = (Vec::new(), None);
+        let mut fitting = Vec::new();
+        let mut refusal = None;
         for of in self.messages_at(path) {
             match check_outline(&of, payload) {
                 Ok(knows_all) => fitting.push((of, knows_all)),

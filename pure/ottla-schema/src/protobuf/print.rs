@@ -117,12 +117,10 @@ impl<'a> ProtoScope<'a> {
             }
             Label::Optional => "",
         };
-        let (name, number, options, local) = (
-            field.name(),
-            field.number(),
-            bracketed(&field_options(field)),
-            last_name(field.type_name()),
-        );
+        let name = field.name();
+        let number = field.number();
+        let options = bracketed(&field_options(field));
+        let local = last_name(field.type_name());
         match self.unprinted.get(local).copied() {
             Some(group) if field.r#type() == Type::Group => {
                 self.unprinted.remove(local);
@@ -149,7 +147,9 @@ pub(super) fn is_map_syntax(message: &DescriptorProto) -> bool {
 
 fn message_body(message: &DescriptorProto, syntax: ProtoSyntax) -> String {
     let mut scope = ProtoScope::new(syntax, &message.nested_type);
-    let (mut fields, mut oneofs, mut places) = (String::new(), Vec::new(), BTreeMap::new());
+    let mut fields = String::new();
+    let mut oneofs = Vec::new();
+    let mut places = BTreeMap::new();
     for field in &message.field {
         let index = field.oneof_index.filter(|_| !field.proto3_optional());
         match index.and_then(|index| message.oneof_decl.get(usize::try_from(index).ok()?)) {
@@ -204,7 +204,8 @@ fn enumeration(one: &EnumDescriptorProto, syntax: ProtoSyntax) -> String {
 fn service(service: &ServiceDescriptorProto) -> String {
     let stream = |streams: bool| if streams { "stream " } else { "" };
     let methods = service.method.iter().map(|method| {
-        let (sends, gets) = (stream(method.client_streaming()), stream(method.server_streaming()));
+        let sends = stream(method.client_streaming());
+        let gets = stream(method.server_streaming());
         let head = format!(
             "rpc {} ({sends}{}) returns ({gets}{})",
             method.name(),

@@ -86,7 +86,8 @@ pub(super) fn take_packed<'a>(
 }
 
 fn take_group<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], PayloadError> {
-    let (whole, mut open) = (*bytes, 1);
+    let whole = *bytes;
+    let mut open = 1;
     loop {
         let length = whole.len() - bytes.len();
         match varint(bytes)? & 7 {
@@ -127,10 +128,12 @@ impl WireCheck {
                 "messages nest deeper than {MAX_PAYLOAD_DEPTH} levels"
             )));
         }
-        let (whole, mut required) = (*bytes, BTreeSet::new());
+        let whole = *bytes;
+        let mut required = BTreeSet::new();
         while group.is_some() || !bytes.is_empty() {
             let key = varint(bytes)?;
-            let (number, wire_type) = (key >> 3, key & 7);
+            let number = key >> 3;
+            let wire_type = key & 7;
             if wire_type == GROUP_END && group == Some(number) {
                 break;
             }
@@ -174,8 +177,8 @@ impl WireCheck {
         bytes: &mut &[u8],
         depth: usize,
     ) -> Result<(), PayloadError> {
-        let (found, wanted) =
-            (key & 7, if is_group { GROUP_START } else { kind.wire_type() as u64 });
+        let found = key & 7;
+        let wanted = if is_group { GROUP_START } else { kind.wire_type() as u64 };
         if found == SIZED && is_list && matches!(wanted, VARINT | FOUR_BYTES | EIGHT_BYTES) {
             let mut packed = take(SIZED, bytes)?;
             while !packed.is_empty() {

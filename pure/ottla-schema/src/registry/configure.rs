@@ -73,7 +73,8 @@ impl Registry {
             })?;
         }
         self.check_writable(subject)?;
-        let (old, mut records) = (self.settings.get(subject), Vec::new());
+        let old = self.settings.get(subject);
+        let mut records = Vec::new();
         let settings = update.clone().or(old.cloned().unwrap_or_default().without(cleared));
         if old != Some(&settings) {
             let value = json(&SubjectJson { settings, ..SubjectJson::of(subject) });

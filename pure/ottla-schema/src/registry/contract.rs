@@ -99,8 +99,8 @@ impl ContractRules {
 
     /// Checks that each rule is valid for the list that it is in, because clients skip a rule in the wrong list, or fail on it.
     pub(super) fn check(&self) -> Result<(), RegistryError> {
-        let (migrating, others) =
-            (["UPGRADE", "DOWNGRADE", "UPDOWN"], ["WRITE", "READ", "WRITEREAD"]);
+        let migrating = ["UPGRADE", "DOWNGRADE", "UPDOWN"];
+        let others = ["WRITE", "READ", "WRITEREAD"];
         let mut names = BTreeSet::new();
         for (index, rule) in self.all().enumerate() {
             let modes = if index < self.migration_rules.len() { migrating } else { others };

@@ -104,7 +104,8 @@ impl Registry {
     /// # Errors
     /// If it has subjects.
     pub fn delete_context(&self, context: &str) -> Result<RegistryChange<()>, RegistryError> {
-        let (scope, mut records) = (Subject::in_context(context, ""), Vec::new());
+        let scope = Subject::in_context(context, "");
+        let mut records = Vec::new();
         if self.versions_in(&scope).next().is_some() {
             return Err(RegistryCode::ContextNotEmpty.because(format!(
                 "Context '{context}' is not empty. Delete its subjects permanently first."

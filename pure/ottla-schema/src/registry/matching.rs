@@ -32,7 +32,8 @@ impl Registry {
         candidate: &'a SchemaCandidate,
         deleted: SoftDeleted,
     ) -> impl Iterator<Item = SubjectVersion> {
-        let (own, form) = (&candidate.schema, usize::from(candidate.is_normalized));
+        let own = &candidate.schema;
+        let form = usize::from(candidate.is_normalized);
         let similar = move || {
             let versions = self.each_version(subject, deleted).rev();
             versions.filter(|known| candidate.has_contract_of(&known.schema))

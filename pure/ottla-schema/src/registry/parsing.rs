@@ -75,7 +75,8 @@ impl Registry {
         subject: &Subject,
         references: &'a [SchemaReference],
     ) -> Result<Vec<(&'a str, &'a str)>, RegistryError> {
-        let (mut imports, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut imports = Vec::new();
+        let mut seen = BTreeSet::new();
         let mut path = vec![(subject.clone(), references.iter(), None)];
         while let Some((parent, rest, own)) = path.last_mut() {
             let Some(SchemaReference { name, subject, version }) = rest.next() else {

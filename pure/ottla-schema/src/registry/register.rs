@@ -99,7 +99,8 @@ impl Registry {
         }
         let (id, schema) = self.id_for(subject, candidate.schema, id)?;
         let subject = subject.clone();
-        let (is_deleted, written_ms) = (false, None);
+        let is_deleted = false;
+        let written_ms = None;
         Ok(self.added(SubjectVersion { subject, version, id, is_deleted, schema, written_ms }))
     }
 
@@ -200,8 +201,8 @@ impl Registry {
             references.sort();
             references.dedup();
         }
-        let (metadata, rules) =
-            (draft.metadata.clone().map(Box::new), draft.rule_set.clone().map(Box::new));
+        let metadata = draft.metadata.clone().map(Box::new);
+        let rules = draft.rule_set.clone().map(Box::new);
         let schema = StoredSchema::new(parsed.format().name(), text, references, metadata, rules);
         // A Protobuf descriptor may also match a stored text that has `map<K, V>`. If message paths mean something else in that
         // text, only a lookup accepts the match, and a registration creates a new version.
@@ -378,7 +379,8 @@ impl Registry {
     }
 
     fn added(&self, new: SubjectVersion) -> RegistryChange<SubjectVersion> {
-        let (mut records, context) = (Vec::new(), new.subject.context());
+        let mut records = Vec::new();
+        let context = new.subject.context();
         if context != DEFAULT_CONTEXT && !self.declared_contexts.contains(context) {
             let value = json(&ContextJson { tenant: TENANT, context });
             self.write(&mut records, &EntryKey::Context(context.to_owned()), Some(value));
@@ -409,7 +411,8 @@ impl SchemaCandidate {
         latest: Option<&SubjectVersion>,
         version: i32,
     ) {
-        let (metadata, rules) = (draft.metadata.clone(), draft.rule_set.clone());
+        let metadata = draft.metadata.clone();
+        let rules = draft.rule_set.clone();
         self.schema.metadata = metadata.map(Box::new).or_else(|| latest?.schema.metadata.clone());
         self.schema.rules = rules.map(Box::new).or_else(|| latest?.schema.rules.clone());
         let is_versioned = draft.version.is_some_and(|version| version != 0)
@@ -419,7 +422,8 @@ impl SchemaCandidate {
 
     /// Adds the metadata and the rules that the subject's settings prescribe.
     fn apply(&mut self, settings: &SubjectSettings, version: Option<i32>) {
-        let (schema, settings) = (&mut self.schema, settings.clone());
+        let schema = &mut self.schema;
+        let settings = settings.clone();
         let own = schema.metadata.take().map(|own| *own);
         let layers = [settings.default_metadata, own, settings.override_metadata];
         schema.metadata =

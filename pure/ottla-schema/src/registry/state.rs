@@ -256,7 +256,8 @@ impl RegistryEntries {
         read: SchemaJson<'_>,
         written_ms: Option<i64>,
     ) -> Result<(), String> {
-        let (id, is_deleted) = (read.id, read.deleted);
+        let id = read.id;
+        let is_deleted = read.deleted;
         let mut schema = Arc::new(read.into_stored());
         let other = self.uses(key.0.context(), id).find(|(other, _)| **other != key);
         if let Some(((subject, version), other)) = other {

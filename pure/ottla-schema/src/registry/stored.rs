@@ -53,8 +53,11 @@ impl StoredSchema {
         metadata: Option<Box<ContractMetadata>>,
         rules: Option<Box<ContractRules>>,
     ) -> StoredSchema {
-        let (schema_type, text, guid) = (schema_type.into(), text.into(), SchemaGuid::default());
-        let (forms, name) = (OnceLock::new(), OnceLock::new());
+        let schema_type = schema_type.into();
+        let text = text.into();
+        let guid = SchemaGuid::default();
+        let forms = OnceLock::new();
+        let name = OnceLock::new();
         let schema =
             StoredSchema { schema_type, text, references, metadata, rules, guid, forms, name };
         StoredSchema { guid: schema.digest(), ..schema }

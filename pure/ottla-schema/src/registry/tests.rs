@@ -301,7 +301,9 @@ fn records_of_other_registries_are_read_and_deleted_as_they_are_spelled() {
 #[test]
 fn compaction_changes_nothing_and_no_id_is_given_twice() {
     for seed in 0..20_u64 {
-        let (mut site, mut given, mut state) = (Site::new(), BTreeMap::new(), seed);
+        let mut site = Site::new();
+        let mut given = BTreeMap::new();
+        let mut state = seed;
         let mut below = |limit: u64| {
             state = state
                 .wrapping_mul(6_364_136_223_846_793_005)

@@ -47,8 +47,8 @@ fn a_ref_finds_a_reference_by_its_name() {
 
 #[test]
 fn each_draft_keeps_its_meaning() {
-    let (four, latest) =
-        ("http://json-schema.org/draft-04/schema#", "https://json-schema.org/draft/2020-12/schema");
+    let four = "http://json-schema.org/draft-04/schema#";
+    let latest = "https://json-schema.org/draft/2020-12/schema";
     for (document, valid, invalid) in [
         (json!({"$schema": four, "minimum": 1, "exclusiveMinimum": true}), "2", "1"),
         (
@@ -139,7 +139,8 @@ fn a_recursive_schema_gives_a_payload_no_hold_on_time_or_stack() {
         document["$defs"]["3000"] = last;
         schema(&document)
     };
-    let (any, text) = (long(json!({})), long(json!({"type": "string"})));
+    let any = long(json!({}));
+    let text = long(json!({"type": "string"}));
     assert_eq!(
         (any.cannot_read(&any), text.cannot_read(&any)[0].rule()),
         (Vec::new(), "TOO_COMPLEX")
@@ -171,7 +172,8 @@ fn a_wide_schema_or_payload_has_no_hold_on_time_or_memory() {
 fn every_rule_holds_alone_and_inside_a_union_an_array_and_a_map() {
     let open = |properties: Value| json!({"type": "object", "properties": properties});
     let closed = |properties: Value| json!({"type": "object", "properties": properties, "additionalProperties": false});
-    let (a, none) = (json!({"a": {"type": "string"}}), json!({}));
+    let a = json!({"a": {"type": "string"}});
+    let none = json!({});
     for (reader, writer, rule) in [
         (open(a.clone()), open(none.clone()), "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"),
         (open(none.clone()), open(a.clone()), ""),
@@ -224,7 +226,8 @@ fn pick(seed: &mut u64, count: usize) -> usize {
 fn generated(seed: &mut u64, depth: usize) -> Value {
     let mut members = serde_json::Map::new();
     for _ in 0..=pick(seed, 2) {
-        let (kind, small) = (pick(seed, if depth == 0 { 7 } else { 15 }), pick(seed, 3));
+        let kind = pick(seed, if depth == 0 { 7 } else { 15 });
+        let small = pick(seed, 3);
         let mut below = || generated(seed, depth.saturating_sub(1));
         let (keyword, value) = match kind {
             0 => ("type", json!(["integer", "number", "string"][small])),

@@ -68,7 +68,8 @@ impl Dice {
 
 #[test]
 fn the_validator_agrees_with_the_library() {
-    let (mut dice, mut valid) = (Dice(7), 0);
+    let mut dice = Dice(7);
+    let mut valid = 0;
     for _ in 0..2000 {
         let mut document = dice.schema(3);
         document["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();

@@ -59,7 +59,8 @@ pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterSyntaxError> {
         parsed.map_err(|errors| FilterSyntaxError::of_syntax(text, &errors))?;
     let env = functions::environment()
         .map_err(|error| FilterSyntaxError::new(text, 0, error.to_string()))?;
-    let (plan, bound) = (FieldPlan::new(), Vec::new());
+    let plan = FieldPlan::new();
+    let bound = Vec::new();
     let mut compiler =
         FilterCompiler { text, source, env, plan, bound, patterns: 0, steps: 0, round_steps: 0 };
     compiler.rewrite(&mut expression, FieldUse::Value)?;
@@ -182,7 +183,8 @@ impl FilterCompiler<'_> {
             Expr::Comprehension(round) => {
                 let round = &mut **round;
                 self.rewrite_all([&mut round.iter_range, &mut round.accu_init])?;
-                let (outer, before) = (self.bound.len(), self.steps);
+                let outer = self.bound.len();
+                let before = self.steps;
                 self.bound.extend([round.iter_var.clone(), round.accu_var.clone()]);
                 self.rewrite_all([&mut round.loop_cond, &mut round.loop_step, &mut round.result])?;
                 self.bound.truncate(outer);

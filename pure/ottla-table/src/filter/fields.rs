@@ -55,7 +55,8 @@ pub(super) enum FieldUse {
 
 impl FieldPlan {
     pub(super) fn new() -> FieldPlan {
-        let (slots, nodes) = (Vec::new(), vec![Vec::new(); 2]);
+        let slots = Vec::new();
+        let nodes = vec![Vec::new(); 2];
         FieldPlan {
             slots,
             nodes,
@@ -112,7 +113,8 @@ impl<'a> FieldValues<'a> {
     /// # Errors
     /// The limit that the named fields exceed.
     pub(super) fn of(plan: &FieldPlan, record: &RecordView<'a>) -> Result<FieldValues<'a>, String> {
-        let (parts, left) = ([record.key, record.value], Cell::new(VALUES_MAX));
+        let parts = [record.key, record.value];
+        let left = Cell::new(VALUES_MAX);
         let found = find_nodes(plan, parts);
         let mut values =
             FieldValues { slots: Vec::with_capacity(plan.slots.len()), ..Self::default() };
@@ -231,7 +233,8 @@ fn whole<'a>(part: PartView<'a>, usage: FieldUse, left: &Cell<usize>) -> Option<
 /// Converts a key or value that is not JSON to a CEL value. If the filter compares it with a number, it is read as one: from its
 /// digits, or as a big-endian integer of Kafka's serializers.
 fn plain(part: PartView<'_>, usage: FieldUse) -> FieldValue<'_> {
-    let (bytes, wants_number) = (part.bytes(), usage == FieldUse::Number);
+    let bytes = part.bytes();
+    let wants_number = usage == FieldUse::Number;
     let number = match part.text() {
         _ if matches!(part, PartView::Null) => return Box::new(CelNull),
         Some(digits) if wants_number && json::is_number(digits) => {

@@ -11,7 +11,9 @@ const ORDER: &str = r#"{"city": "K\u00f6ln", "total": 120.5, "id": 9007199254740
 
 fn judge(filter: &str, key: PartView<'_>, value: PartView<'_>) -> Result<FilterVerdict, String> {
     let headers = [(&b"tries"[..], Some(&b"1"[..])), (b"tries", Some(b"3")), (b"trace-id", None)];
-    let (partition, offset, timestamp) = (2, 40, 1_795_370_400_000);
+    let partition = 2;
+    let offset = 40;
+    let timestamp = 1_795_370_400_000;
     let record =
         RecordView { topic: "t", partition, offset, timestamp, key, value, headers: &headers };
     filter

@@ -186,7 +186,8 @@ impl CellRules {
 
     /// Normalizes a number: it gets a decimal point and no thousands separators. `None` if the cell is not a number.
     fn number<'a>(&self, cell: &'a str) -> Result<Option<Cow<'a, str>>, String> {
-        let (point, comma) = (|| digits_of(cell, '.', ','), || digits_of(cell, ',', '.'));
+        let point = || digits_of(cell, '.', ',');
+        let comma = || digits_of(cell, ',', '.');
         let is_ambiguous = match self.decimal {
             Some(DecimalMark::Point) => return Ok(point()),
             Some(DecimalMark::Comma) => return Ok(comma()),
@@ -302,7 +303,8 @@ fn time_of_day(text: &str) -> Option<String> {
         _ => (text, None),
     };
     let (hour, rest) = clock.split_once(':')?;
-    let (hour, (minute, rest)) = (hour.parse::<u8>().ok()?, rest.split_at_checked(2)?);
+    let hour = hour.parse::<u8>().ok()?;
+    let (minute, rest) = rest.split_at_checked(2)?;
     let is_time = hour <= half.map_or(23, |_| 12)
         && is_digits(minute)
         && rest.bytes().all(|byte| byte.is_ascii_digit() || b":.+-Zz".contains(&byte));

@@ -7,7 +7,8 @@ use super::*;
 /// The rows as `NUMBER KEY VALUE`, and then the refusal. The outcome must not depend on the size of the pieces.
 fn load_for(bytes: &[u8], options: &LoadOptions, schemas: LoadSchemas<'_>) -> Vec<String> {
     let [whole, others @ ..] = [1 << 20, 1, 7].map(|size| {
-        let (mut loader, mut rows) = (TableLoader::new(options.clone()), Vec::new());
+        let mut loader = TableLoader::new(options.clone());
+        let mut rows = Vec::new();
         for piece in bytes.chunks(size).chain([&[][..]]) {
             loader.push(piece);
             rows.extend(std::iter::from_fn(|| loader.next_row(schemas)).map(|row| match row {

@@ -76,7 +76,8 @@ fn damage_fails_verify_and_restore_until_a_full_point_follows() {
         let first_packs = site.packs().len();
         site.write("t", 40..80).await;
         site.back_up().await;
-        let (objects, name) = (site.store.objects(), site.packs().remove(first_packs));
+        let objects = site.store.objects();
+        let name = site.packs().remove(first_packs);
         let mut flipped = objects[&name].to_vec();
         flipped[3] ^= 1;
         let cut = objects[&name].slice(..100);

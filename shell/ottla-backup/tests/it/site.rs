@@ -225,8 +225,8 @@ impl<'a> Site<'a> {
 
     pub(crate) async fn send(&self, records: Vec<ProducerRecord>) {
         let options = ProducerOptions { batch_bytes: 2_000, ..ProducerOptions::default() };
-        let (producer, mut deliveries) =
-            (Producer::new(self.client(), options).unwrap(), Vec::new());
+        let producer = Producer::new(self.client(), options).unwrap();
+        let mut deliveries = Vec::new();
         for record in records {
             deliveries.push(producer.send(record).await.unwrap());
         }
@@ -250,9 +250,11 @@ impl<'a> Site<'a> {
     /// Reads the committed records up to the high watermark, so it waits for open transactions to end.
     pub(crate) async fn read(&self, topic: &'static str) -> Vec<ConsumedRecord> {
         let ends = self.offsets(topic, OffsetSpec::Latest).await;
-        let (isolation, reset) = (Isolation::ReadCommitted, Some(OffsetSpec::Earliest));
+        let isolation = Isolation::ReadCommitted;
+        let reset = Some(OffsetSpec::Earliest);
         let options = ConsumerOptions { isolation, reset, ..Default::default() };
-        let (mut consumer, mut all) = (Consumer::new(self.client(), options), Vec::new());
+        let mut consumer = Consumer::new(self.client(), options);
+        let mut all = Vec::new();
         consumer.assign(Vec::from_iter(ends.keys().cloned()));
         while ends.iter().any(|(at, end)| consumer.position(at).unwrap_or(0) < *end) {
             all.extend(consumer.poll(Duration::from_millis(100)).await.unwrap());
@@ -267,7 +269,8 @@ impl<'a> Site<'a> {
 
     /// The bytes of the first partition, as the first node sends them.
     pub(crate) async fn bytes(&self, topic: &'static str) -> Bytes {
-        let (client, starts) = (self.client(), self.offsets(topic, OffsetSpec::Earliest).await);
+        let client = self.client();
+        let starts = self.offsets(topic, OffsetSpec::Earliest).await;
         let fetch_offset = starts[&TopicPartition::new(topic, 0)];
         let partitions = vec![FetchPartition {
             fetch_offset,

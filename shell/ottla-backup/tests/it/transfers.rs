@@ -34,7 +34,8 @@ fn every_point_restores_to_the_same_total_whatever_fails() {
             site.create("accounts", ACCOUNTS, &[]).await;
             // On a slow network the markers take long, and the brokers' delays of commits expire.
             site.sim.set_network_delay(Duration::from_millis(1), Duration::from_millis(25));
-            let (tellers, commits) = (site.sim.node("tellers"), Commits::default());
+            let tellers = site.sim.node("tellers");
+            let commits = Commits::default();
             for teller in 0..TELLERS {
                 drop(tellers.spawn(
                     "teller",
@@ -66,9 +67,10 @@ fn every_point_restores_to_the_same_total_whatever_fails() {
 }
 
 async fn disturb(site: &Site<'_>, kind: u64) {
-    let (sim, node) = (site.sim, site.sim.random_below(3) as usize);
-    let (machine, others) =
-        (site.machine(node), [1, 2].map(|step| site.machine((node + step) % 3)));
+    let sim = site.sim;
+    let node = site.sim.random_below(3) as usize;
+    let machine = site.machine(node);
+    let others = [1, 2].map(|step| site.machine((node + step) % 3));
     match kind {
         1 => sim.kill(&machine),
         2 => sim.power_cut(&machine),
@@ -112,8 +114,8 @@ async fn check_points(site: &Site<'_>, seed: u64, commits: &[i64]) {
 }
 
 fn start_backup(site: &Site<'_>, env: &SimEnv, pauses: &Arc<Mutex<Vec<Duration>>>) {
-    let (mut schedule, pauses) =
-        (BackupSchedule::new(site.writer_on(env, options())), Arc::clone(pauses));
+    let mut schedule = BackupSchedule::new(site.writer_on(env, options()));
+    let pauses = Arc::clone(pauses);
     drop(env.spawn("backup", async move {
         let tell = |created: &ottla_backup::CreatedPoint| pauses.lock().push(created.pause);
         match schedule.run(Duration::from_millis(1_500), 1, &tell).await {}
@@ -130,7 +132,9 @@ async fn next_point(site: &Site<'_>) {
 
 /// A record's key is its amount, which rises from transfer to transfer.
 async fn transfer(client: Client<SimEnv>, teller: u8, commits: Commits) {
-    let (env, name, mut amount) = (client.env().clone(), format!("teller-{teller}"), 0);
+    let env = client.env().clone();
+    let name = format!("teller-{teller}");
+    let mut amount = 0;
     loop {
         let opened = TransactionWriter::open(client.clone(), TransactionOptions::new(&name)).await;
         let Ok(mut writer) = opened else { continue };

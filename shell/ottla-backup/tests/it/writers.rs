@@ -73,8 +73,10 @@ fn a_restore_goes_on_after_a_power_cut_and_never_touches_other_files() {
     run(2, 1, async |site| {
         site.create("t", 2, &[]).await;
         site.write("t", 0..600).await;
-        let (head, records) = (site.back_up().await, site.read("t").await);
-        let (copy, progress) = (site.sibling("r", 1), BackupProgress::default());
+        let head = site.back_up().await;
+        let records = site.read("t").await;
+        let copy = site.sibling("r", 1);
+        let progress = BackupProgress::default();
         let restoring = copy.restore_node(0, PointChoice::Newest, &progress);
         interrupt(site, restoring, async || progress.percent() > 60).await;
         site.sim.power_cut("r0");
@@ -104,7 +106,8 @@ fn a_restore_refuses_a_name_that_a_node_reads_as_another_directory() {
         site.create("t", 1, &[]).await;
         site.back_up().await;
         let machine = site.sim.node("r0");
-        let (vault, progress) = (site.vault_on(&machine), BackupProgress::default());
+        let vault = site.vault_on(&machine);
+        let progress = BackupProgress::default();
         for name in ["/a,b", "/a "] {
             let directories = vec![(1, name.into())];
             let nodes = RestoreNodes {
@@ -190,8 +193,8 @@ fn writers_that_race_leave_only_whole_points() {
     for seed in 0..3 {
         run(seed, 1, async |site| {
             site.create("t", 2, &[]).await;
-            let (mut one, mut other) =
-                (site.writer_on(&site.env, options()), site.writer_on(&site.env, options()));
+            let mut one = site.writer_on(&site.env, options());
+            let mut other = site.writer_on(&site.env, options());
             for round in 0..4 {
                 site.write("t", round * 100..round * 100 + 70).await;
                 let more = site.write("t", round * 100 + 70..round * 100 + 100);
@@ -220,7 +223,8 @@ fn a_second_schedule_stands_by_and_health_shows_age_and_failures() {
     run(6, 1, async |site| {
         let makers = Arc::new(Mutex::new(Vec::new()));
         for (name, machine) in [(1, "b1"), (2, "b2")] {
-            let (env, makers) = (site.sim.node(machine), Arc::clone(&makers));
+            let env = site.sim.node(machine);
+            let makers = Arc::clone(&makers);
             let mut schedule = BackupSchedule::new(site.writer_on(&env, options()));
             drop(env.spawn("backup", async move {
                 let tell = |_: &ottla_backup::CreatedPoint| makers.lock().push(name);

@@ -72,7 +72,8 @@ async fn fault<R: SettingsRequest, E: Env>(
     context: &RequestContext,
     own: &R,
 ) -> Option<String> {
-    let ((alterations, of_all), config) = (own.alterations()?, node.config.get());
+    let (alterations, of_all) = own.alterations()?;
+    let config = node.config.get();
     let stored =
         if of_all { config.layers.dynamic_default() } else { config.layers.dynamic_broker() };
     let none = BTreeMap::new();

@@ -51,7 +51,8 @@ impl<E: Env> ShareGroupDriver<E> {
         command: ShareGroupCommand,
     ) -> Result<(ShareGroupAnswer, StateJobEnd), Refusal> {
         let live = self.groups.shard_of(group).await.map_err(Refusal::bare)?;
-        let ((answer, answered), (end, ended)) = (oneshot::channel(), oneshot::channel());
+        let (answer, answered) = oneshot::channel();
+        let (end, ended) = oneshot::channel();
         let driver = Arc::clone(self);
         let group = group.clone();
         self.groups.env.spawn("share group", async move {

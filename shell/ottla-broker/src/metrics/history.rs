@@ -34,8 +34,8 @@ impl<E: Env> Monitor<E> {
             produce.map(|(_, api)| api.times[api.times.len() - 1].read()).unwrap_or_default();
         let recent = times.clone().since(&std::mem::replace(&mut history.produce_times, times));
         let produce_ms = [500, 990].map(|per_mille| recent.quantile(per_mille) as f32 / 1e3);
-        let ([records_in, bytes_in, bytes_out], worst_lag_ms) =
-            (rates, history.worst_lag_ms as f32);
+        let [records_in, bytes_in, bytes_out] = rates;
+        let worst_lag_ms = history.worst_lag_ms as f32;
         history.add(ActivitySample {
             at_ms,
             records_in,

@@ -71,7 +71,8 @@ impl PendingLogins {
         {
             table.set(most, oldest, None);
         }
-        let ((sender, ended), arrival) = (oneshot::channel(), table.arrivals);
+        let (sender, ended) = oneshot::channel();
+        let arrival = table.arrivals;
         table.arrivals += 1;
         table.set(ip, arrival, Some(sender));
         PendingLogin {

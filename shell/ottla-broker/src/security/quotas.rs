@@ -175,7 +175,8 @@ impl Allowance {
     /// Counts the amount if the client may use it. An amount too large for a whole window passes while the client is
     /// within its limit: otherwise it never would (KAFKA-9677).
     pub(crate) fn try_spend(&self, now: MonoTime, amount: f64) -> Result<u64, u64> {
-        let (&Allowance { limit, window, .. }, now_ms) = (self, now.as_millis());
+        let &Allowance { limit, window, .. } = self;
+        let now_ms = now.as_millis();
         match &mut *self.meter.lock() {
             QuotaMeter::Rate(rate) => {
                 let is_huge = amount > limit * window.least_ms() as f64 / 1000.0;

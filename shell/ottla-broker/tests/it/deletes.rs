@@ -26,7 +26,8 @@ fn deleted_records_stay_deleted_after_a_leader_change() {
     sim.block_on(async {
         let cluster = Cluster::start(&sim).await;
         cluster.create_topic(3, &[]).await;
-        let (mut done, mut refused) = (0, 0);
+        let mut done = 0;
+        let mut refused = 0;
         for round in 0..ROUNDS {
             cluster.produce("x").await;
             let leader = cluster.leader().await;
@@ -36,7 +37,8 @@ fn deleted_records_stay_deleted_after_a_leader_change() {
             let mut client = cluster.client(leader).await;
             let request = delete_before(round + 1);
             let mut elector = cluster.client(order[0]).await;
-            let (mut before_delete, mut before_elect) = (Duration::ZERO, Duration::ZERO);
+            let mut before_delete = Duration::ZERO;
+            let mut before_elect = Duration::ZERO;
             match u32::try_from(round - TURN) {
                 Ok(late) => before_delete = Duration::from_micros(200) * late,
                 Err(_) => before_elect = Duration::from_millis(30) * round as u32,

@@ -118,7 +118,8 @@ async fn alter(cluster: &Cluster<'_>, at: usize, path: &str, topic: &str) -> Err
 
 /// Returns the directory of a node's replica, and the lag of its future replica in another directory.
 async fn place(cluster: &Cluster<'_>, at: usize) -> (String, Option<i64>) {
-    let (mut current, mut copy) = (None, None);
+    let mut current = None;
+    let mut copy = None;
     for result in directories(cluster, at).await.results {
         let found = result.topics.iter().find(|topic| topic.name == TOPIC);
         match found.and_then(|topic| topic.partitions.first()) {

@@ -21,7 +21,8 @@ const SNAPSHOTS: (&str, &str) = ("metadata.log.max.record.bytes.between.snapshot
 fn copy(disk: &SimDisk, from: &Path, to: &Path) {
     disk.create_dir_all(to).unwrap();
     for entry in disk.read_dir(from).unwrap() {
-        let (from, to) = (from.join(&entry.name), to.join(&entry.name));
+        let from = from.join(&entry.name);
+        let to = to.join(&entry.name);
         match entry.kind {
             FileKind::Dir => copy(disk, &from, &to),
             _ => disk.replace_file(&to, &disk.read_file(&from, u64::MAX).unwrap()).unwrap(),

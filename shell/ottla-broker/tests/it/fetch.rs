@@ -337,7 +337,8 @@ async fn left_out<E: Env>(place: Place<E>) {
     node.create_topic("idle", &[]).await;
     append(&node, &["a"]).await;
     let mut client = node.connect().await;
-    let (busy, idle) = (request("t", 0), request("idle", 0));
+    let busy = request("t", 0);
+    let idle = request("idle", 0);
     let both = [busy.topics.clone(), idle.topics.clone()].concat();
     let first = client.call(12, &FetchRequest { session_epoch: 0, topics: both, ..busy }).await;
     assert_eq!(values(one(&first).records.as_ref().unwrap()), ["a"]);

@@ -170,7 +170,8 @@ fn the_first_group_gets_no_errors_and_survives_a_restart() {
 async fn rebalance<E: Env>(place: Place<E>) {
     let node = place.start(&[]).await;
     find(&node, 3).await;
-    let (mut one, mut two) = (node.connect().await, node.connect().await);
+    let mut one = node.connect().await;
+    let mut two = node.connect().await;
     let first = lone_member(&mut one).await;
     let asked = two.post(5, &join_request("", Some("two"))).await;
     while heartbeat(&mut one, &first).await != ErrorCode::RebalanceInProgress {
@@ -420,7 +421,8 @@ fn a_group_keeps_its_own_session_timeout_in_a_restart() {
         let node = place.start(&[]).await;
         find(&node, 3).await;
         let mut client = node.connect().await;
-        let (name, value) = (Str::from("consumer.session.timeout.ms"), Some(Str::from("60000")));
+        let name = Str::from("consumer.session.timeout.ms");
+        let value = Some(Str::from("60000"));
         let resource = AlterConfigsResource {
             resource_type: ResourceType::Group.code(),
             resource_name: Str::from(GROUP),

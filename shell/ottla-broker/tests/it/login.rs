@@ -236,7 +236,8 @@ fn every_kind_of_failure_is_delayed() {
             [(1, "GSSAPI"), (1, "PLAIN"), (1, "SCRAM-SHA-256"), (0, "PLAIN"), (0, "SCRAM-SHA-256")]
         {
             for user in ["ann", "nobody"] {
-                let (mut client, began) = (connect(&node).await, node.env.now());
+                let mut client = connect(&node).await;
+                let began = node.env.now();
                 let chosen = client
                     .call(version, &SaslHandshakeRequest { mechanism: mechanism.into() })
                     .await;

@@ -8,9 +8,7 @@ use ottla_env::Env;
 use ottla_env::sim::SimEnv;
 use ottla_metadata::image::ResourceType;
 use ottla_protocol::findings::NodeFinding;
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
+use ottla_protocol::messages::incremental_alter_configs_request::*;
 use ottla_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic,
 };
@@ -134,7 +132,8 @@ async fn prepare(node: &Node<SimEnv>, settings: &[(&str, &str)]) {
 
 /// Writes one batch. Each record has a key, and perhaps a header `at` with a time in milliseconds from now.
 async fn produce(node: &Node<SimEnv>, jobs: &[(&str, Option<i64>)]) {
-    let (mut batch, now_ms) = (BatchBuilder::new(BatchOptions::default()), node.env.wall_ms());
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    let now_ms = node.env.wall_ms();
     for (key, after_ms) in jobs {
         let at = after_ms.map(|after_ms| (now_ms + after_ms).to_string());
         let headers: Vec<_> = at.iter().map(|at| ("at", Some(at.as_bytes()))).collect();
@@ -293,7 +292,8 @@ fn a_record_wakes_one_worker_and_passes_to_the_next_when_that_one_leaves_or_stal
         }
         waiting.remove(0);
         node.env.sleep(Duration::from_millis(100)).await;
-        let (began, mut stalled) = (node.env.now(), Vec::new());
+        let began = node.env.now();
+        let mut stalled = Vec::new();
         produce(&node, &[("k", None)]).await;
         for ((posted, mut worker), (count, seconds)) in
             waiting.into_iter().zip([(1, 0), (2, 0), (3, 2)])
@@ -456,15 +456,14 @@ fn a_new_leader_keeps_keys_in_order_and_a_follower_names_it() {
 async fn reset(node: &Node<SimEnv>, start_offset: i64) {
     use alter_share_group_offsets_request::*;
     let partition = AlterShareGroupOffsetsRequestPartition { start_offset, ..Default::default() };
-    let topic = AlterShareGroupOffsetsRequestTopic {
-        topic_name: "jobs".into(),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    let (group_id, topics) = (Str::from(GROUP), vec![topic]);
+    let mut topic = AlterShareGroupOffsetsRequestTopic::default();
+    topic.partitions.push(partition);
+    topic.topic_name = "jobs".into();
+    let group_id = Str::from(GROUP);
     let mut client = node.connect().await;
     client.call(3, &FindCoordinatorRequest { key: GROUP.into(), ..Default::default() }).await;
-    let request = AlterShareGroupOffsetsRequest { group_id, topics, ..Default::default() };
+    let request =
+        AlterShareGroupOffsetsRequest { group_id, topics: vec![topic], ..Default::default() };
     assert_eq!(client.call(0, &request).await.responses[0].partitions[0].error_code, 0);
 }
 

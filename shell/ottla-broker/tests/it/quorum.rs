@@ -267,7 +267,8 @@ fn fetches_of_the_metadata_log_get_kafkas_error_codes() {
     quorum.sim.block_on(async {
         let _stops = quorum.start_all().await;
         let settled = quorum.settled(0, 3).await;
-        let (leader, epoch) = (settled.leader_id, settled.leader_epoch);
+        let leader = settled.leader_id;
+        let epoch = settled.leader_epoch;
         let follower = quorum.nodes.iter().copied().find(|id| *id != leader).unwrap();
         let mut to_leader = quorum.connect(leader).await.unwrap();
         let mut to_follower = quorum.connect(follower).await.unwrap();
@@ -322,7 +323,8 @@ fn invalid_requests_between_controllers_get_kafkas_error_codes() {
         quorum.sim.power_cut(&name(first.leader_id));
         let _stop = quorum.start(first.leader_id).await;
         let settled = quorum.settled(first.leader_epoch, 3).await;
-        let (leader, epoch) = (settled.leader_id, settled.leader_epoch);
+        let leader = settled.leader_id;
+        let epoch = settled.leader_epoch;
         let mut client = quorum.connect(leader).await.unwrap();
         let vote = |cluster: &str, epoch: i32, topic: &'static str| VoteRequest {
             cluster_id: Some(Str::copy_from(cluster)),

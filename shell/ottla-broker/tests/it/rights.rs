@@ -173,7 +173,8 @@ fn errors(answer: &Value) -> Vec<i64> {
 
 /// A request with its header.
 fn encoded(key: ApiKey, version: i16, body: &Value) -> bytes::Bytes {
-    let (mut body, mut encoder) = (body.clone(), Encoder::new());
+    let mut body = body.clone();
+    let mut encoder = Encoder::new();
     allow_defaults(&mut body);
     let header = RequestHeader {
         request_api_key: key.code(),

@@ -63,7 +63,8 @@ impl<E: Env> Writer<E> {
                 continue;
             }
             assert_eq!(answer.error_code, 0);
-            let (id, epoch) = (answer.producer_id, answer.producer_epoch);
+            let id = answer.producer_id;
+            let epoch = answer.producer_epoch;
             return Writer { client, env, version, id, epoch, sequence: 0 };
         }
     }
@@ -182,7 +183,9 @@ impl<E: Env> Writer<E> {
 /// The values that a consumer sees, and the number of aborted transactions that it is told about.
 async fn read<E: Env>(node: &Node<E>, isolation_level: i8) -> (Vec<String>, usize) {
     let mut client = node.connect().await;
-    let (mut values, mut aborted, mut next) = (Vec::new(), BTreeSet::new(), 0);
+    let mut values = Vec::new();
+    let mut aborted = BTreeSet::new();
+    let mut next = 0;
     loop {
         let partition = FetchPartition {
             fetch_offset: next,

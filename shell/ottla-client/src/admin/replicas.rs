@@ -129,7 +129,8 @@ impl<E: Env> Admin<E> {
         for topic in answered.await?.topics {
             for partition in topic.partitions {
                 let key = TopicPartition::new(topic.name.clone(), partition.partition_index);
-                let (adding, removing) = (partition.adding_replicas, partition.removing_replicas);
+                let adding = partition.adding_replicas;
+                let removing = partition.removing_replicas;
                 let replicas = partition.replicas;
                 found.insert(key, Reassignment { replicas, adding, removing });
             }

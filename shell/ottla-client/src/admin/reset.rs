@@ -104,7 +104,8 @@ impl<E: Env> Admin<E> {
         let mut moves = BTreeMap::new();
         for (one, goal) in goals {
             // `list_offsets` succeeds only with an offset for each partition.
-            let (start, end) = (starts[one].offset, ends[one].offset);
+            let start = starts[one].offset;
+            let end = ends[one].offset;
             let before = committed.get(one).copied();
             let wanted = match *goal {
                 OffsetGoal::Beginning => start,

@@ -251,8 +251,8 @@ impl<E: Env> Admin<E> {
                 if has_state().await? {
                     return Ok(());
                 }
-                let (code, doing) =
-                    (ErrorCode::CoordinatorNotAvailable, format!("start share group \"{group}\""));
+                let code = ErrorCode::CoordinatorNotAvailable;
+                let doing = format!("start share group \"{group}\"");
                 backoff.wait(Error::answer(code.code(), doing, None)).await?;
             }
         };

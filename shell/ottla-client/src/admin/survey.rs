@@ -71,7 +71,8 @@ impl<E: Env> Admin<E> {
         requests: Vec<(i32, ListGroupsRequest)>,
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<GroupSurvey> {
-        let (mut listings, mut failed) = (Vec::new(), FailedBrokers::new());
+        let mut listings = Vec::new();
+        let mut failed = FailedBrokers::new();
         for (broker, answer) in self.round(requests, &mut failed).await {
             if answer.error_code != 0 {
                 failed.insert(broker, Error::answer(answer.error_code, "list groups", None));

@@ -108,7 +108,8 @@ impl<E: Env> Admin<E> {
         let rate = rate.map(|rate| rate.to_string());
         let changes: Vec<_> =
             keys.iter().map(|key| ConfigChange::to(key, rate.as_deref())).collect();
-        let (running, mut left_out) = (&self.client.cluster().brokers, Vec::new());
+        let running = &self.client.cluster().brokers;
+        let mut left_out = Vec::new();
         for broker in brokers {
             let target = match broker {
                 Some(id) if running.contains_key(&id) => Target::Broker(id),

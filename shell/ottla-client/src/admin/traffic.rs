@@ -61,7 +61,8 @@ impl<E: Env> Admin<E> {
         let unknown_tagged_fields = vec![TrafficReport::question()];
         let request =
             ListOffsetsRequest { replica_id: -1, unknown_tagged_fields, ..Default::default() };
-        let (requests, mut traffic) = (self.for_all(request).await?, ClusterTraffic::default());
+        let requests = self.for_all(request).await?;
+        let mut traffic = ClusterTraffic::default();
         for (broker, answer) in self.round(requests, &mut traffic.failed).await {
             match TrafficReport::among(&answer.unknown_tagged_fields) {
                 Some(report) => drop(traffic.reports.insert(broker, report)),

@@ -148,7 +148,8 @@ impl<E: Env> Admin<E> {
         let state_filters = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(Str::from).into();
         let request =
             ListTransactionsRequest { state_filters, duration_filter: -1, ..Default::default() };
-        let (mut requests, mut failed) = (Vec::new(), FailedBrokers::new());
+        let mut requests = Vec::new();
+        let mut failed = FailedBrokers::new();
         for (broker, answer) in self.round(self.for_all(request).await?, &mut failed).await {
             if answer.error_code != 0 {
                 failed.insert(broker, Error::answer(answer.error_code, "list transactions", None));

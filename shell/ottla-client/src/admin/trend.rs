@@ -106,7 +106,8 @@ impl GroupCourse {
 
     /// [`GroupCourse::read_rate`], divided among [`GroupOverview::topics`] of the last survey.
     pub fn topic_rates(&self) -> impl Iterator<Item = Option<f64>> {
-        let (rate, all) = (self.read_rate(), self.topics.iter().map(|one| one.recent).sum::<f64>());
+        let rate = self.read_rate();
+        let all = self.topics.iter().map(|one| one.recent).sum::<f64>();
         self.topics.iter().map(move |one| Some(rate? * one.recent / all.max(f64::MIN_POSITIVE)))
     }
 
@@ -137,7 +138,8 @@ impl GroupCourse {
         // The lag rises and falls with each commit. So it counts as growing or shrinking only if the values in the two halves of
         // the series do not overlap.
         let half = self.points.len() / 2;
-        let (early, late) = (|| self.lags().take(half), || self.lags().skip(half));
+        let early = || self.lags().take(half);
+        let late = || self.lags().skip(half);
         Some(if first.sum == last.sum && first.lag > 0 {
             "stalled"
         } else if late().min() > early().max() {

@@ -76,7 +76,8 @@ impl<E: Env> Admin<E> {
             topics: Some(Vec::new()),
             unknown_tagged_fields: vec![WaitCounts::question()],
         };
-        let (requests, mut waits) = (self.for_all(request).await?, ClusterWaits::default());
+        let requests = self.for_all(request).await?;
+        let mut waits = ClusterWaits::default();
         for (broker, answer) in self.round(requests, &mut waits.failed).await {
             let error = match WaitReport::among(&answer.unknown_tagged_fields) {
                 Some(report) => {
@@ -102,7 +103,8 @@ impl ClusterWaits {
 
     /// The waits between an earlier reading and this one.
     pub fn since(&self, earlier: &ClusterWaits) -> WaitSplit {
-        let (mut failed, mut grown) = (earlier.failed.clone(), BTreeMap::new());
+        let mut failed = earlier.failed.clone();
+        let mut grown = BTreeMap::new();
         failed.extend(self.failed.clone());
         for &broker in self.reports.keys().chain(earlier.reports.keys()) {
             let both = self.reports.get(&broker).zip(earlier.reports.get(&broker));
@@ -136,7 +138,8 @@ fn growth(now: &WaitReport, before: &WaitReport) -> Option<WaitReport> {
 }
 
 fn of_side(grown: &BTreeMap<i32, WaitReport>, side: WaitSide) -> RequestWaits {
-    let (mut requests, mut sums) = (0u64, BTreeMap::<(WaitCause, i32), f64>::new());
+    let mut requests = 0u64;
+    let mut sums = BTreeMap::<(WaitCause, i32), f64>::new();
     for (&broker, growth) in grown {
         let [count, timed, worked] = growth.requests[side as usize];
         requests = requests.saturating_add(count);

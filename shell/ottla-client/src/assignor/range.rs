@@ -13,7 +13,8 @@ pub(super) fn assign(members: &[Member], counts: &BTreeMap<Str, i32>) -> Assignm
     for topic in wanted_topics(members, counts) {
         let subscribers = in_order(members.iter().filter(|member| member.topics.contains(&topic)));
         let count = usize::try_from(counts[&topic]).unwrap_or(0);
-        let (each, more) = (count / subscribers.len(), count % subscribers.len());
+        let each = count / subscribers.len();
+        let more = count % subscribers.len();
         let mut next = 0;
         for (index, member) in subscribers.iter().enumerate() {
             let share = each + usize::from(index < more);

@@ -98,7 +98,8 @@ impl<E: Env> CoordinatedMembership<E> {
         let lane = client.new_lane();
         let task = beats::run(client.clone(), lane, profile.clone(), state.clone());
         let heartbeats = client.env().spawn("group-heartbeats", task);
-        let (owned_since, incomplete_until) = (-1, None);
+        let owned_since = -1;
+        let incomplete_until = None;
         CoordinatedMembership {
             client,
             lane,

@@ -370,7 +370,8 @@ impl<E: Env> Consumer<E> {
 
     /// Takes records from the fetched batches, beginning after the partition at which the last poll stopped.
     fn take_records(&mut self, open: BatchOpener<'_>) -> Result<Vec<ConsumedRecord>> {
-        let (mut records, mut postponed) = (Vec::new(), None);
+        let mut records = Vec::new();
+        let mut postponed = None;
         let keys: Vec<TopicPartition> = self.assigned.keys().cloned().collect();
         let first =
             self.last_partition.as_ref().map_or(0, |last| keys.partition_point(|key| key <= last));
@@ -481,7 +482,9 @@ impl<E: Env> Consumer<E> {
                 }
             }
             let answers = self.answer_sender.clone();
-            let (client, lane, options) = (&self.client, self.fetch_lane, &self.options);
+            let client = &self.client;
+            let lane = self.fetch_lane;
+            let options = &self.options;
             fetch::spawn(client, lane, options, (leader, max_wait), requested, answers);
         }
     }

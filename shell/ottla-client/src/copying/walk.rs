@@ -73,7 +73,8 @@ impl<'a, E: Env> RecordWalk<'a, E> {
         let from = self.rest.start;
         let fetched = match self.fetch_with_retries().await {
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                let (spec, seen) = (OffsetSpec::Earliest, Isolation::ReadUncommitted);
+                let spec = OffsetSpec::Earliest;
+                let seen = Isolation::ReadUncommitted;
                 let start = offset(self.client, &self.partition, spec, seen).await?;
                 (self.rest.start, self.has_skipped) = (from.max(start), true);
                 return Ok(start > from);

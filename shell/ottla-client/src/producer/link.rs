@@ -163,7 +163,8 @@ impl<E: Env> TransactionLink<E> {
                 .collect(),
             ..Default::default()
         };
-        let (kind, key) = (CoordinatorKind::Transaction, &self.id);
+        let kind = CoordinatorKind::Transaction;
+        let key = &self.id;
         let asked = self.ask_once(&mut known, kind, key, OLDER_ADD_PARTITIONS, &request);
         let checked = asked.await.and_then(|answer| check_added(&answer));
         if checked.is_err() {
@@ -245,7 +246,8 @@ impl<E: Env> TransactionLink<E> {
         };
         let what = if commit { "commit" } else { "abort" };
         let doing = || format!("{what} a transaction of \"{}\"", self.id);
-        let (kind, newest) = (CoordinatorKind::Transaction, self.newest(OLDER_END));
+        let kind = CoordinatorKind::Transaction;
+        let newest = self.newest(OLDER_END);
         let asked = self.ask(&mut known, kind, &self.id, newest, &request, |answer| {
             Error::check(answer.error_code, doing, None)
         });

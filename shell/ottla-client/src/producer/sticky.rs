@@ -61,7 +61,8 @@ mod tests {
     use crate::cluster::Partition;
 
     fn partitions_of(count: usize, size: usize, joins_batch: bool) -> Vec<i32> {
-        let (mut sticky, topic) = (StickyPartitions::new(128 << 10), Str::from("t"));
+        let mut sticky = StickyPartitions::new(128 << 10);
+        let topic = Str::from("t");
         let next = |last: Option<i32>| last.map_or(0, |last| last + 1);
         (0..count).map(|_| sticky.choose((&topic, 9), size, |_| joins_batch, next)).collect()
     }
@@ -74,7 +75,8 @@ mod tests {
 
     #[test]
     fn a_partition_that_is_gone_is_left() {
-        let (mut sticky, topic) = (StickyPartitions::new(1000), Str::from("t"));
+        let mut sticky = StickyPartitions::new(1000);
+        let topic = Str::from("t");
         assert_eq!(sticky.choose((&topic, 9), 1, |_| true, |_| 8), 8);
         assert_eq!(sticky.choose((&topic, 2), 1, |_| true, |_| 1), 1);
     }

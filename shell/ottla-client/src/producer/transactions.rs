@@ -215,7 +215,8 @@ impl<E: Env> Drop for OpenTransaction<'_, E> {
         if self.is_ended {
             return;
         }
-        let (state, number) = (self.writer.state.clone(), self.writer.number);
+        let state = self.writer.state.clone();
+        let number = self.writer.number;
         let task = async move {
             let mut phase = state.phase.lock().await;
             let is_last = match &*phase {

@@ -81,7 +81,8 @@ impl AckQueue {
         let mut taken = AckQueue::default();
         for (partition, queue) in &mut self.0 {
             let company = |ack: &QueuedAck| ack.is_apart.then_some(ack.lock);
-            let (wanted, mut seen) = (queue.first().and_then(company), BTreeSet::new());
+            let wanted = queue.first().and_then(company);
+            let mut seen = BTreeSet::new();
             // A second acknowledgement of an offset waits for the first.
             let fits = |ack: &mut QueuedAck| {
                 seen.insert(ack.first) && ack.is_renewal() == is_renewal && company(ack) == wanted

@@ -91,10 +91,12 @@ impl<E: Env> ShareConsumer<E> {
         let Some(session) = self.sessions.get_mut(&broker) else { return };
         (session.request, session.connection) = (None, Some(connection));
         self.serial += 1;
-        let (before, mut trouble) = (self.records.len(), None);
+        let before = self.records.len();
+        let mut trouble = None;
         let lock =
             Duration::from_millis(u64::try_from(answer.acquisition_lock_timeout_ms).unwrap_or(0));
-        let (session_number, until) = (session.number, self.client.env().now() + lock);
+        let session_number = session.number;
+        let until = self.client.env().now() + lock;
         for topic in &answer.responses {
             for one in &topic.partitions {
                 let partition = (topic.topic_id, one.partition_index);
@@ -161,7 +163,8 @@ impl<E: Env> ShareConsumer<E> {
     /// Pauses the fetches from a broker. The application gets the error if it is permanent or has lasted too long.
     fn note_error(&mut self, broker: i32, error: Error) {
         let Some(session) = self.sessions.get_mut(&broker) else { return };
-        let (now, options) = (self.client.env().now(), self.client.options());
+        let now = self.client.env().now();
+        let options = self.client.options();
         let (mut since, pause) = match session.trouble {
             Some(trouble) => (trouble.since, (trouble.pause * 2).min(options.retry_backoff_max)),
             None => (now, options.retry_backoff),

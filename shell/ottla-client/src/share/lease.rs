@@ -119,7 +119,8 @@ impl<E: Env> LeaseLine<E> {
         let answer = self.call(lease, &request, terms.wait).await?;
         lease.check(answer.error_code, answer.error_message.as_deref())?;
         let unpacked_bytes_max = UNPACKED_TIMES * terms.bytes_max.unsigned_abs() as usize;
-        let (lease, came_at) = (lease.clone(), self.client.env().now());
+        let lease = lease.clone();
+        let came_at = self.client.env().now();
         Ok(LeasedBatches { lease, answer, unpacked_bytes_max, came_at })
     }
 
@@ -206,7 +207,8 @@ impl LeasedBatches {
             LeasedRecords { lock_ms: answer.acquisition_lock_timeout_ms, ..Default::default() };
         let mut bytes_left = self.unpacked_bytes_max;
         for one in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-            let (partition, until) = ((lease.topic_id, one.partition_index), self.came_at);
+            let partition = (lease.topic_id, one.partition_index);
+            let until = self.came_at;
             let origin = LockOrigin { broker: lease.broker, session: 0, partition, lock: 0, until };
             let picked = acquired::pick(&lease.topic, one, origin, (&mut bytes_left, &mut *open));
             let doing = || format!("fetch from {}-{}", lease.topic, one.partition_index);
@@ -230,7 +232,8 @@ impl ShareLease {
 
     fn check(&self, code: i16, message: Option<&str>) -> Result<()> {
         if code == ErrorCode::ShareSessionNotFound.code() {
-            let (api, address) = ("ShareFetch".to_owned(), format!("broker {}", self.broker));
+            let api = "ShareFetch".to_owned();
+            let address = format!("broker {}", self.broker);
             let reason = "queues over HTTP need this release of Ottla on every broker".to_owned();
             return Err(Error::Unsupported { api, address, reason });
         }

@@ -47,7 +47,8 @@ const LEAVE: i32 = -1;
 
 impl<E: Env> ShareMembership<E> {
     pub(super) fn new(client: Client<E>, options: &ShareConsumerOptions) -> Self {
-        let (env, mut id) = (client.env().clone(), [0; 16]);
+        let env = client.env().clone();
+        let mut id = [0; 16];
         env.fill_random(&mut id);
         let member = Arc::new(BeatingMember {
             lane: client.new_lane(),
@@ -118,7 +119,8 @@ impl<E: Env> Drop for ShareMembership<E> {
 
 impl<E: Env> BeatingMember<E> {
     async fn run(self: Arc<Self>) {
-        let (env, options) = (self.client.env(), self.client.options());
+        let env = self.client.env();
+        let options = self.client.options();
         let mut pause = options.retry_backoff;
         // Measure from the first failure, because the time since the last success would include a pause of this process.
         let mut failing_since = None;
@@ -233,7 +235,8 @@ impl<E: Env> BeatingMember<E> {
             standing.coordinator
         };
         let Some(coordinator) = coordinator else { return };
-        let (target, request) = (Target::Broker(coordinator), self.request(LEAVE));
+        let target = Target::Broker(coordinator);
+        let request = self.request(LEAVE);
         let answer = self.client.call(target, self.lane, &request, Duration::ZERO).await;
         let has_moved = |code| ErrorCode::from_code_or_unknown(code).is_retriable();
         if answer.map_or(true, |answer| has_moved(answer.error_code))
@@ -249,7 +252,8 @@ impl<E: Env> BeatingMember<E> {
     }
 
     fn request(&self, member_epoch: i32) -> ShareGroupHeartbeatRequest {
-        let (group_id, member_id) = (self.options.group.clone(), self.member_id.clone());
+        let group_id = self.options.group.clone();
+        let member_id = self.member_id.clone();
         ShareGroupHeartbeatRequest { group_id, member_id, member_epoch, ..Default::default() }
     }
 }

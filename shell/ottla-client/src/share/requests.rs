@@ -41,7 +41,8 @@ impl<E: Env> ShareConsumer<E> {
                     topics: sent.topics(),
                     ..Default::default()
                 };
-                let (broker, answers) = (*broker, self.answer_sender.clone());
+                let broker = *broker;
+                let answers = self.answer_sender.clone();
                 session.sent = sent;
                 session.expect_answer(self.client.env().now(), Duration::ZERO);
                 session.request = Some(self.client.env().spawn("share-acknowledge", async move {
@@ -63,7 +64,8 @@ impl<E: Env> ShareConsumer<E> {
 
     /// Asks the leaders for records. Returns when to call this again if no response comes before: `deadline` at the latest.
     pub(super) fn send_fetches(&mut self, limit: usize, deadline: MonoTime) -> MonoTime {
-        let (now, mut by_leader) = (self.client.env().now(), self.by_leader());
+        let now = self.client.env().now();
+        let mut by_leader = self.by_leader();
         let mut next = self.request_metadata().map_or(deadline, |at| at.min(deadline));
         by_leader.retain(|broker, _| {
             let trouble = self.sessions.get(broker).and_then(|session| session.trouble);
@@ -104,7 +106,8 @@ impl<E: Env> ShareConsumer<E> {
 
     /// The assigned partitions of each leader.
     fn by_leader(&mut self) -> BTreeMap<i32, NamedPartitions> {
-        let (cluster, (names, assigned)) = (self.client.cluster(), self.membership.assignment());
+        let cluster = self.client.cluster();
+        let (names, assigned) = self.membership.assignment();
         let topics: BTreeMap<Uuid, _> =
             names.iter().filter_map(|name| Some((cluster.topic(name)?.id, name))).collect();
         let mut by_leader: BTreeMap<i32, NamedPartitions> = BTreeMap::new();
@@ -121,8 +124,9 @@ impl<E: Env> ShareConsumer<E> {
 
     /// Looks up the leaders if that is needed. Returns the time of the next attempt if it is too early.
     fn request_metadata(&mut self) -> Option<MonoTime> {
-        let (now, options, need) =
-            (self.client.env().now(), self.client.options(), &mut self.metadata);
+        let now = self.client.env().now();
+        let options = self.client.options();
+        let need = &mut self.metadata;
         if !need.is_stale || need.is_under_way {
             return None;
         }
@@ -136,7 +140,8 @@ impl<E: Env> ShareConsumer<E> {
             (need.pause * 2).min(options.retry_backoff_max)
         };
         (need.is_stale, need.is_under_way, need.not_before) = (false, true, now + need.pause);
-        let (client, answers) = (self.client.clone(), self.answer_sender.clone());
+        let client = self.client.clone();
+        let answers = self.answer_sender.clone();
         let (names, _) = self.membership.assignment();
         drop(self.client.env().spawn("share-metadata", async move {
             // After a failure the next fetch fails too, and reports it.
@@ -190,7 +195,9 @@ impl<E: Env> ShareConsumer<E> {
         };
         (session.partitions, self.last_asked) = (partitions, broker);
         session.expect_answer(self.client.env().now(), wait);
-        let (client, lane, known) = (self.client.clone(), self.lane, session.connection.clone());
+        let client = self.client.clone();
+        let lane = self.lane;
+        let known = session.connection.clone();
         let fetching = async move {
             let connection = match known {
                 Some(connection) => connection,
@@ -250,6 +257,7 @@ fn needs_second_version<E: Env, R: Request>(connection: &Connection<E>, wish: &s
     if connection.version_of::<R>()? >= 2 {
         return Ok(());
     }
-    let (api, address) = (R::NAME.to_owned(), connection.address().to_owned());
+    let api = R::NAME.to_owned();
+    let address = connection.address().to_owned();
     Err(Error::Unsupported { api, address, reason: format!("{wish} needs Kafka 4.2 or later") })
 }

@@ -20,12 +20,14 @@ fn a_reset_is_planned_and_lag_follows_it() {
         world.create_topic("t", 2).await;
         let producer = Producer::new(world.client(), ProducerOptions::default()).unwrap();
         for timestamp in [100, 200, 300, 400].map(Some) {
-            let (topic, partition) = ("t".into(), Some(0));
+            let topic = "t".into();
+            let partition = Some(0);
             let record = ProducerRecord { topic, partition, timestamp, ..Default::default() };
             producer.send(record).await.unwrap().await.unwrap();
         }
         let admin = Admin::new(world.client());
-        let (names, at) = (["a", "b"].map(Str::from), TopicPartition::new("t", 0));
+        let names = ["a", "b"].map(Str::from);
+        let at = TopicPartition::new("t", 0);
         assert!(admin.plan_reset(&names[0], &[(at.clone(), OffsetGoal::Shift(1))]).await.is_err());
         let mut groups = Vec::new();
         for (name, offset) in names.iter().zip([1, 9]) {

@@ -115,7 +115,8 @@ fn every_record_is_accepted_while_leaders_change() {
         World::run(4, 3, async |world| {
             let admin = queue(world, 3, 8).await;
             let mut consumer = worker(world, mode);
-            let (mut seen, mut done) = (BTreeSet::new(), BTreeSet::new());
+            let mut seen = BTreeSet::new();
+            let mut done = BTreeSet::new();
             for round in 0..60 {
                 let records = consumer.poll_up_to(2, SECOND).await.unwrap();
                 assert!(mode == ShareAcquireMode::BatchOptimized || records.len() <= 2);
@@ -146,7 +147,8 @@ fn a_silent_leader_does_not_pause_the_partitions_of_the_others() {
         let cluster = world.client().topics(&["jobs".into()], false).await.unwrap();
         world.silence(cluster.leader("jobs", first.partition).unwrap().0);
         consumer.accept(first);
-        let (deadline, mut accepted) = (world.env.now() + 5 * SECOND, 0);
+        let deadline = world.env.now() + 5 * SECOND;
+        let mut accepted = 0;
         while world.env.now() < deadline {
             for record in consumer.poll_up_to(1, SECOND / 10).await.unwrap() {
                 consumer.accept(record);

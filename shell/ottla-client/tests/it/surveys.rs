@@ -29,7 +29,8 @@ fn the_rates_of_writers_add_up_over_the_nodes() {
         world.create_topic("t", 3).await;
         let admin = Admin::new(world.client());
         write(world, "unwatched").await;
-        let (earlier, began) = (admin.traffic().await.unwrap(), world.env.now());
+        let earlier = admin.traffic().await.unwrap();
+        let began = world.env.now();
         for client_id in ["a", "b\n", "a"] {
             write(world, client_id).await;
         }
@@ -81,7 +82,8 @@ fn a_survey_has_the_worst_group_first_and_names_a_killed_node() {
 fn markers_and_aborted_or_deleted_records_are_no_lag() {
     World::run(7, 1, async |world| {
         world.create_topic("t", 1).await;
-        let (admin, at) = (Admin::new(world.client()), TopicPartition::new("t", 0));
+        let admin = Admin::new(world.client());
+        let at = TopicPartition::new("t", 0);
         let group = Str::from("g");
         // Returns the offsets that Kafka's tools show, the lag in records, and whether the lag in time is above zero.
         let lag_at = async |offset: i64| {

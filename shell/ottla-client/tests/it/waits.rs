@@ -52,7 +52,8 @@ async fn write(world: &World, count: usize) {
 
 /// Reads for ever, in answers of this size, and pauses after each poll.
 async fn read(client: Client<SimEnv>, partition_max_bytes: i32, pause: Duration) {
-    let (env, reset) = (client.env().clone(), Some(OffsetSpec::Earliest));
+    let env = client.env().clone();
+    let reset = Some(OffsetSpec::Earliest);
     let options = ConsumerOptions { reset, partition_max_bytes, ..Default::default() };
     let mut consumer = Consumer::new(client, options);
     consumer.assign([TopicPartition::new("t", 0)]);

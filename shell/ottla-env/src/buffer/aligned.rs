@@ -39,7 +39,8 @@ impl AlignedBuffer {
         let layout = Layout::from_size_align(bytes, ALIGNMENT)
             .expect("a buffer fits the address space, the alignment is a power of two");
         let start = if bytes >= MAPPED_FROM {
-            let (access, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
+            let access = ProtFlags::READ | ProtFlags::WRITE;
+            let flags = MapFlags::PRIVATE;
             // SAFETY: a fresh mapping where the kernel finds space: it overlays nothing.
             unsafe { mmap_anonymous(std::ptr::null_mut(), bytes, access, flags) }
                 .map_or(std::ptr::null_mut(), <*mut _>::cast)
@@ -76,7 +77,8 @@ impl AlignedBuffer {
 
 impl Drop for AlignedBuffer {
     fn drop(&mut self) {
-        let (start, bytes) = (self.start.as_ptr(), self.layout.size());
+        let start = self.start.as_ptr();
+        let bytes = self.layout.size();
         if bytes < MAPPED_FROM {
             // SAFETY: allocated in `zeroed` with this layout and freed only here.
             unsafe { dealloc(start, self.layout) }

@@ -98,7 +98,8 @@ impl SharedBuffer {
     #[allow(clippy::new_ret_no_self)]
     pub fn new(capacity: usize) -> (BufferWriter, SharedBuffer) {
         let memory = AlignedBuffer::zeroed(capacity);
-        let (published, hole) = (AtomicUsize::new(0), AtomicUsize::new(NO_HOLE));
+        let published = AtomicUsize::new(0);
+        let hole = AtomicUsize::new(NO_HOLE);
         let inner = Arc::new(SharedMemory { memory, published, hole });
         (BufferWriter { inner: inner.clone() }, SharedBuffer { inner })
     }

@@ -84,7 +84,8 @@ mod tests {
         let folder = std::env::temp_dir().join(format!("ottla-advice-{}", std::process::id()));
         fs::create_dir_all(&folder).expect("it can be made");
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o700)).expect("it is ours");
-        let (file, me) = (folder.join("a/b"), geteuid().as_raw());
+        let file = folder.join("a/b");
+        let me = geteuid().as_raw();
         let mine = advice(&file, &Errno::ACCESS.into()).expect("it is known");
         assert!(mine.starts_with(&format!("this process runs as user {me}, who")), "{mine}");
         fs::remove_dir_all(&folder).expect("it is ours");

@@ -58,7 +58,8 @@ impl OsEnv {
     /// Outside a tokio runtime.
     pub fn new() -> io::Result<OsEnv> {
         let pool = ThreadPool::start(BLOCKING_THREADS)?;
-        let (runtime, origin) = (Handle::current(), ClockZero::now());
+        let runtime = Handle::current();
+        let origin = ClockZero::now();
         let inner = OsEnvInner { runtime, origin, pool, threads: Arc::default() };
         Ok(OsEnv { inner: Arc::new(inner), disk: OsDisk, failure: NodeFailure::new() })
     }
@@ -91,7 +92,8 @@ impl OsEnv {
         let guard = self.failure.guard(name);
         let counted = Arc::clone(&self.inner.threads);
         let body = move || {
-            let (_counted, _guard) = (counted, guard);
+            let _counted = counted;
+            let _guard = guard;
             let _context = runtime.enter();
             if block_on_until(future, &stop_request) {
                 let _ = ended.send(());

@@ -44,7 +44,8 @@ impl FolderStore {
     }
 
     fn write(&self, name: &str, bytes: Bytes, replaces: bool) -> StoreCall<'static, ()> {
-        let (unfinished, path) = (self.unfinished(), self.root.join(name));
+        let unfinished = self.unfinished();
+        let path = self.root.join(name);
         blocking(move || {
             let written = begin(&unfinished).and_then(|file| {
                 file.write_all_at(&bytes, 0)?;
@@ -87,7 +88,8 @@ impl Store for FolderStore {
         after: Option<&'a str>,
         limit: usize,
     ) -> StoreCall<'a, Vec<StoredObject>> {
-        let (root, folder) = (self.root.clone(), format!("{folder}/"));
+        let root = self.root.clone();
+        let folder = format!("{folder}/");
         let after = after.unwrap_or_default().to_owned();
         blocking(move || {
             let mut found = Vec::new();
@@ -98,7 +100,8 @@ impl Store for FolderStore {
 
     fn delete<'a>(&'a self, names: &'a [String]) -> StoreCall<'a, ()> {
         let paths = Vec::from_iter(names.iter().map(|name| self.root.join(name)));
-        let (unfinished, now_ms) = (self.root.join(UNFINISHED), self.env.wall_ms());
+        let unfinished = self.root.join(UNFINISHED);
+        let now_ms = self.env.wall_ms();
         blocking(move || {
             let mut folders = Vec::from_iter(paths.iter().filter_map(|path| path.parent()));
             folders.dedup();
@@ -113,7 +116,8 @@ impl Store for FolderStore {
     }
 
     fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>> {
-        let (unfinished, path) = (self.unfinished(), self.root.join(name));
+        let unfinished = self.unfinished();
+        let path = self.root.join(name);
         blocking(move || {
             let file = Arc::new(begin(&unfinished).map_err(failure)?);
             Ok(Box::new(FolderUpload { file, unfinished, path, len: 0 }) as Box<dyn StoreUpload>)
@@ -130,7 +134,8 @@ struct FolderUpload {
 
 impl StoreUpload for FolderUpload {
     fn put_part(&mut self, bytes: Bytes) -> StoreCall<'static, ()> {
-        let (file, position) = (Arc::clone(&self.file), self.len);
+        let file = Arc::clone(&self.file);
+        let position = self.len;
         self.len += bytes.len() as u64;
         blocking(move || file.write_all_at(&bytes, position).map_err(failure))
     }

@@ -34,8 +34,10 @@ pub fn raise_file_limit() -> Option<u64> {
 
 #[cfg(target_os = "macos")]
 fn files_per_process() -> Option<u64> {
-    let (mut value, mut len) = (0 as libc::c_int, size_of::<libc::c_int>());
-    let (name, into) = (c"kern.maxfilesperproc".as_ptr(), (&raw mut value).cast());
+    let mut value = 0 as libc::c_int;
+    let mut len = size_of::<libc::c_int>();
+    let name = c"kern.maxfilesperproc".as_ptr();
+    let into = (&raw mut value).cast();
     // SAFETY: the name ends with a zero, the call writes at most `len` bytes to `value`, and it sets nothing.
     let answer = unsafe { libc::sysctlbyname(name, into, &raw mut len, std::ptr::null_mut(), 0) };
     u64::try_from(value).ok().filter(|_| answer == 0)

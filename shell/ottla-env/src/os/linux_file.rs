@@ -111,7 +111,9 @@ fn pages_of(position: u64, len: u64, page: u64) -> u64 {
 
 /// Reads single bytes of the range to see if it is in memory, for kernels without cachestat(2).
 fn probe(file: &File, position: u64, len: u64) -> bool {
-    let (end, mut at, mut byte) = (position + len, position, [0]);
+    let end = position + len;
+    let mut at = position;
+    let mut byte = [0];
     while at < end {
         if !matches!(read_cached(file, &mut byte, at), Some(Ok(1))) {
             return false;
@@ -213,7 +215,8 @@ mod residence {
     pub(super) fn resident_pages(file: &File, position: u64, len: u64) -> Option<u64> {
         let range = ByteRange { start: position, len };
         let mut counts = PageCounts::default();
-        let (from, into) = (std::ptr::from_ref(&range), std::ptr::from_mut(&mut counts));
+        let from = std::ptr::from_ref(&range);
+        let into = std::ptr::from_mut(&mut counts);
         // SAFETY: both structures have the kernel's layout and live throughout the call; the
         // descriptor is open while `file` is borrowed.
         let answer = unsafe { syscall(CACHESTAT, file.as_raw_fd(), from, into, 0 as c_uint) };

@@ -52,7 +52,8 @@ pub(super) fn is_cached(file: &File, position: u64, len: u64) -> bool {
     if len == 0 {
         return true;
     }
-    let (anywhere, from) = (std::ptr::null_mut(), position - before);
+    let anywhere = std::ptr::null_mut();
+    let from = position - before;
     // SAFETY: a fresh mapping where the kernel finds space. It is never read, so the file may shrink meanwhile.
     let mapped = unsafe { mmap(anywhere, bytes, ProtFlags::READ, MapFlags::SHARED, file, from) };
     let Ok(start) = mapped else { return false };

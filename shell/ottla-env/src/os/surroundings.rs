@@ -25,7 +25,8 @@ pub fn mount_points() -> io::Result<Vec<PathBuf>> {
 pub fn default_gateways() -> io::Result<Vec<Ipv4Addr>> {
     let gateway = |line: &str| {
         let mut fields = line.split_whitespace().skip(1);
-        let (destination, gateway) = (fields.next()?, fields.next()?);
+        let destination = fields.next()?;
+        let gateway = fields.next()?;
         let gateway = u32::from_str_radix(gateway, 16).ok()?;
         (destination == "00000000" && gateway != 0).then(|| gateway.to_ne_bytes().into())
     };
@@ -75,7 +76,8 @@ impl Sibling {
                         .collect(),
                 )
             };
-            let (arguments, variables) = (words("cmdline")?, words("environ")?);
+            let arguments = words("cmdline")?;
+            let variables = words("environ")?;
             Some(Sibling { id, arguments, variables, folder: link("cwd")? })
         };
         let mut found = Vec::new();

@@ -183,7 +183,8 @@ fn a_refused_direct_write_goes_through_the_page_cache() {
 #[test]
 fn the_end_of_a_lasting_task_fails_the_node_unless_it_is_stopping() {
     run(Some(1), |env| async move {
-        let (stopping, running) = (env.for_new_node(), env.for_new_node());
+        let stopping = env.for_new_node();
+        let running = env.for_new_node();
         stopping.stop_node();
         stopping.spawn_lasting("last", async {}).await.unwrap();
         assert!(!stopping.is_node_failed());
@@ -197,7 +198,9 @@ fn the_end_of_a_lasting_task_fails_the_node_unless_it_is_stopping() {
 #[test]
 fn removing_a_folder_keeps_the_files_behind_links() {
     let root = std::env::temp_dir().join(format!("ottla-remove-{}", std::process::id()));
-    let (folder, kept, link) = (root.join("folder"), root.join("kept"), root.join("link"));
+    let folder = root.join("folder");
+    let kept = root.join("kept");
+    let link = root.join("link");
     OsDisk.create_dir_all(&folder.join("inner")).unwrap();
     OsDisk.create_dir_all(&kept).unwrap();
     for path in [folder.join("a"), folder.join("inner/b"), kept.join("c")] {
@@ -240,8 +243,8 @@ fn the_tests_of_files_pass_the_portable_way() {
 
 #[test]
 fn a_dedicated_thread_can_sleep_after_the_run_has_ended() {
-    let ((go, told), (slept, has_slept)) =
-        (tokio::sync::oneshot::channel(), std::sync::mpsc::channel());
+    let (go, told) = tokio::sync::oneshot::channel();
+    let (slept, has_slept) = std::sync::mpsc::channel();
     run(Some(1), |env| async move {
         drop(env.clone().spawn_dedicated("sleeper", async move {
             told.await.unwrap();

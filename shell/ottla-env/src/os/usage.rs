@@ -9,7 +9,8 @@ use crate::usage::ProcessUsage;
 
 pub(super) fn read(runtime: &Handle) -> ProcessUsage {
     let text = |path| std::fs::read_to_string(path).unwrap_or_default();
-    let (status, io) = (text("/proc/self/status"), text("/proc/self/io"));
+    let status = text("/proc/self/status");
+    let io = text("/proc/self/io");
     let bytes = |name| number(&status, name).map(|kib| kib * 1024);
     let files = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
     let metrics = runtime.metrics();

@@ -29,7 +29,8 @@ impl OsEnv {
         code: i32,
         report: fn(&str),
     ) -> io::Result<()> {
-        let (world, failure) = (Arc::downgrade(&self.inner), self.failure.clone());
+        let world = Arc::downgrade(&self.inner);
+        let failure = self.failure.clone();
         let body = move || {
             let mut failed_for = Duration::ZERO;
             while world.strong_count() > 0 {

@@ -195,9 +195,12 @@ impl SimWorld {
     /// # Panics
     /// If the task has taken too many steps.
     fn limit_step(&mut self, id: TaskId) -> Option<LimitedStep> {
-        let (limits, now) = (self.spin_limits?, self.now);
+        let limits = self.spin_limits?;
+        let now = self.now;
         let slot = self.task(id)?;
-        let (steps, task, node) = (slot.recent.count(now), slot.name, slot.node);
+        let steps = slot.recent.count(now);
+        let task = slot.name;
+        let node = slot.node;
         assert!(
             steps <= limits.steps_per_second,
             "spinning: {task} on {} took {steps} steps in one second",
@@ -276,7 +279,8 @@ impl SimCore {
         }
         let id = world.tasks.len() as TaskId;
         let wakeup = self.wakeup(id);
-        let (future, recent) = (Some(future), RecentSteps::default());
+        let future = Some(future);
+        let recent = RecentSteps::default();
         let slot = TaskSlot { node, name, future, polls: 0, recent, wakeup: wakeup.clone() };
         world.tasks.push(Some(Box::new(slot)));
         wakeup.wake();

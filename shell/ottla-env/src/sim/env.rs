@@ -255,8 +255,10 @@ impl Env for SimEnv {
             let (min, max) = live.latency;
             live.random.between(min.as_nanos() as u64, max.as_nanos() as u64)
         };
-        let (pause, disk) = (self.sleep_nanos(nanos), self.disk.clone());
-        let (core, hangs_since) = (self.core.clone(), self.hangs_since.clone());
+        let pause = self.sleep_nanos(nanos);
+        let disk = self.disk.clone();
+        let core = self.core.clone();
+        let hangs_since = self.hangs_since.clone();
         async move {
             pause.await;
             while let Some(mut hangs) = disk.hanging() {

@@ -155,7 +155,8 @@ impl SimNetwork {
 
     pub(super) fn close_writer(&mut self, id: PipeId, now: u64, random: &mut Random) {
         let Some(pipe) = self.pipe(id) else { return };
-        let (from, to) = (pipe.from, pipe.to);
+        let from = pipe.from;
+        let to = pipe.to;
         let delay = self.delay(from, to, random);
         if let Some(pipe) = self.pipe(id) {
             pipe.close_writer(now + delay);

@@ -71,7 +71,8 @@ impl Sim {
         }
         let (up, _) = watch::channel(true);
         let name = name.to_owned();
-        let (skew_ms, drift_ppm) = (0, 0);
+        let skew_ms = 0;
+        let drift_ppm = 0;
         world.nodes.push(SimMachine {
             name,
             disk,
@@ -171,7 +172,8 @@ impl Sim {
 
     /// Cuts the network in one direction.
     pub fn cut_one_way(&self, from: &str, to: &str) {
-        let (from, to) = (self.named(from), self.named(to));
+        let from = self.named(from);
+        let to = self.named(to);
         self.core.lock().network.cut(from, to);
     }
 
@@ -183,7 +185,8 @@ impl Sim {
 
     /// Undoes [`Sim::cut_one_way`].
     pub fn heal_one_way(&self, from: &str, to: &str) {
-        let (from, to) = (self.named(from), self.named(to));
+        let from = self.named(from);
+        let to = self.named(to);
         let mut world = self.core.lock();
         let SimWorld { network, random, now, .. } = &mut *world;
         network.heal(from, to, *now, random);
@@ -191,7 +194,8 @@ impl Sim {
 
     /// Resets every connection between two machines; both ends get an error.
     pub fn reset_connections(&self, one: &str, other: &str) {
-        let (one, other) = (self.named(one), self.named(other));
+        let one = self.named(one);
+        let other = self.named(other);
         self.core.lock().network.reset_between(one, other);
     }
 

@@ -68,11 +68,13 @@ impl SimStore {
         &self,
         work: impl FnOnce(&mut SimBucket, i64) -> Result<T, StoreError> + Send + 'static,
     ) -> StoreCall<'static, T> {
-        let (store, (answer, answered)) = (self.clone(), tokio::sync::oneshot::channel());
+        let store = self.clone();
+        let (answer, answered) = tokio::sync::oneshot::channel();
         let (delay_ms, fails, hangs, loses_answer) = {
             let SimBucket { random, trouble, calls, .. } = &mut *self.state.lock();
             *calls += 1;
-            let (fails, hangs) = (random.chance(trouble.fails), random.chance(trouble.hangs));
+            let fails = random.chance(trouble.fails);
+            let hangs = random.chance(trouble.hangs);
             (random.between(1, DELAY_MS_MAX), fails, hangs, random.chance(trouble.loses_answer))
         };
         if hangs {

@@ -166,7 +166,8 @@ impl SimWorld {
     fn readiness(&mut self, id: PipeId) -> Readiness {
         let now = self.now;
         let Some(pipe) = self.network.pipe(id) else { return Readiness::Now };
-        let (from, to) = (pipe.from, pipe.to);
+        let from = pipe.from;
+        let to = pipe.to;
         let is_cut = self.network.is_cut(from, to);
         self.network.pipe(id).map_or(Readiness::Now, |pipe| pipe.readiness(now, is_cut))
     }
@@ -192,7 +193,8 @@ impl SimWorld {
         if !self.is_readable(id) {
             return Err(ErrorKind::WouldBlock.into());
         }
-        let (now, most) = (self.now, self.chop(most));
+        let now = self.now;
+        let most = self.chop(most);
         let pipe = self.network.pipe(id).ok_or(ErrorKind::NotConnected)?;
         let bytes = pipe.read(now, most)?;
         self.trace.add(id.0);
@@ -203,7 +205,9 @@ impl SimWorld {
     /// Sends as many bytes as fit; `WouldBlock` if none do.
     fn write(&mut self, id: PipeId, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let pipe = self.network.pipe(id).ok_or(ErrorKind::NotConnected)?;
-        let (from, to, free) = (pipe.from, pipe.to, pipe.free_bytes()?);
+        let from = pipe.from;
+        let to = pipe.to;
+        let free = pipe.free_bytes()?;
         if pipe.reader_is_silent() && *self.node(to).up.borrow() {
             // The machine has restarted and does not know this connection.
             self.network.reset(id);

@@ -47,12 +47,15 @@ async fn ask(stream: &mut SimStream, question: &[u8]) -> std::io::Result<Vec<u8>
 /// A run that uses disk, network, timers and random numbers.
 fn busy_world(seed: u64) -> (u64, u64) {
     let sim = Sim::new(seed);
-    let (server, client) = (sim.node("server"), sim.node("client"));
+    let server = sim.node("server");
+    let client = sim.node("client");
     server.spawn("echo", echo(server.clone()));
     let total = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::new();
     for index in 0..10_u8 {
-        let (client, server, total) = (client.clone(), server.clone(), total.clone());
+        let client = client.clone();
+        let server = server.clone();
+        let total = total.clone();
         tasks.push(client.clone().spawn("asker", async move {
             client.sleep(Duration::from_micros(client.random_u64() % 1000)).await;
             let mut stream = client.connect(address(&server)).await.unwrap();
@@ -105,7 +108,8 @@ fn a_standstill_is_reported() {
 
 #[test]
 fn a_power_cut_ends_tasks_and_loses_unsynced_data() {
-    let (mut lost, mut kept) = (0, 0);
+    let mut lost = 0;
+    let mut kept = 0;
     for seed in 0..40 {
         let sim = Sim::new(seed);
         let env = sim.node("a");
@@ -139,7 +143,8 @@ fn a_power_cut_ends_tasks_and_loses_unsynced_data() {
 #[test]
 fn a_killed_process_loses_no_data_and_its_connections_close() {
     let sim = Sim::new(3);
-    let (server, client) = (sim.node("server"), sim.node("client"));
+    let server = sim.node("server");
+    let client = sim.node("client");
     server.disk().open(Path::new("/a"), &CREATE).unwrap().write_all_at(b"x", 0).unwrap();
     server.spawn("echo", echo(server.clone()));
     sim.block_on(async {
@@ -159,7 +164,8 @@ fn a_killed_process_loses_no_data_and_its_connections_close() {
 #[test]
 fn peers_get_no_notice_of_a_power_cut_until_the_restart() {
     let sim = Sim::new(4);
-    let (server, client) = (sim.node("server"), sim.node("client"));
+    let server = sim.node("server");
+    let client = sim.node("client");
     server.spawn("echo", echo(server.clone()));
     sim.block_on(async {
         sim.sleep(Duration::from_millis(1)).await;
@@ -213,7 +219,8 @@ fn the_power_can_fail_in_the_middle_of_an_effect() {
 #[test]
 fn a_cut_link_delivers_packets_after_it_is_restored() {
     let sim = Sim::new(5);
-    let (server, client) = (sim.node("server"), sim.node("client"));
+    let server = sim.node("server");
+    let client = sim.node("client");
     server.spawn("echo", echo(server.clone()));
     sim.block_on(async {
         sim.sleep(Duration::from_millis(1)).await;
@@ -239,8 +246,10 @@ fn a_cut_link_delivers_packets_after_it_is_restored() {
 #[test]
 fn a_jump_of_one_wall_clock_affects_nothing_else() {
     let sim = Sim::new(6);
-    let (a, b) = (sim.node("a"), sim.node("b"));
-    let (mono, wall) = (a.now(), a.wall_ms());
+    let a = sim.node("a");
+    let b = sim.node("b");
+    let mono = a.now();
+    let wall = a.wall_ms();
     sim.jump_wall_clock("a", -60_000);
     assert_eq!(a.wall_ms(), wall - 60_000);
     assert_eq!(b.wall_ms(), wall);
@@ -255,7 +264,8 @@ fn a_jump_of_one_wall_clock_affects_nothing_else() {
 #[test]
 fn wall_clocks_drift() {
     let sim = Sim::new(6);
-    let (a, b) = (sim.node("a"), sim.node("b"));
+    let a = sim.node("a");
+    let b = sim.node("b");
     sim.set_drift("a", 1_000);
     sim.advance(Duration::from_secs(100));
     let ahead = a.wall_ms() - b.wall_ms();
@@ -265,7 +275,8 @@ fn wall_clocks_drift() {
 #[test]
 fn a_paused_machine_does_nothing_until_it_is_resumed() {
     let sim = Sim::new(9);
-    let (server, client) = (sim.node("server"), sim.node("client"));
+    let server = sim.node("server");
+    let client = sim.node("client");
     server.spawn("echo", echo(server.clone()));
     sim.block_on(async {
         sim.sleep(Duration::from_millis(1)).await;
@@ -292,7 +303,8 @@ fn a_paused_machine_does_nothing_until_it_is_resumed() {
 #[test]
 fn a_link_can_be_slow_in_one_direction() {
     let sim = Sim::new(10);
-    let (server, client) = (sim.node("server"), sim.node("client"));
+    let server = sim.node("server");
+    let client = sim.node("client");
     server.spawn("echo", echo(server.clone()));
     sim.block_on(async {
         sim.sleep(Duration::from_millis(1)).await;
@@ -385,7 +397,8 @@ fn an_endless_wait_is_reported() {
 #[test]
 fn machines_are_reached_by_name_and_address() {
     let sim = Sim::new(7);
-    let (a, b) = (sim.node("a"), sim.node("b"));
+    let a = sim.node("a");
+    let b = sim.node("b");
     sim.block_on(async {
         assert_eq!(a.resolve("b", 1).await.unwrap(), [SocketAddr::new(b.ip(), 1)]);
         assert_eq!(a.resolve("c", 1).await.unwrap_err().kind(), ErrorKind::NotFound);
@@ -406,7 +419,8 @@ fn a_dropped_world_drops_its_tasks() {
     let kept = Arc::new(());
     let sim = Sim::new(8);
     let env = sim.node("a");
-    let (held, own) = (kept.clone(), env.clone());
+    let held = kept.clone();
+    let own = env.clone();
     env.spawn("holder", async move {
         let _held = (held, own);
         std::future::pending::<()>().await;
@@ -445,7 +459,8 @@ fn a_planned_panic_ends_its_task_and_fails_the_node() {
     let env = sim.node("a");
     let written = Arc::new(AtomicU64::new(0));
     let count = |name: &'static str| {
-        let (own, written) = (env.clone(), written.clone());
+        let own = env.clone();
+        let written = written.clone();
         env.spawn(name, async move {
             let file = own.disk().open(Path::new("/a"), &CREATE).unwrap();
             for byte in 0.. {
@@ -455,7 +470,8 @@ fn a_planned_panic_ends_its_task_and_fails_the_node() {
             }
         })
     };
-    let (quiet, unlucky) = (count("quiet"), count("the unlucky"));
+    let quiet = count("quiet");
+    let unlucky = count("the unlucky");
     // Opening and writing pass two panic points each; the panic happens after the write.
     sim.panic_at("a", "unlucky", 3);
     sim.block_on(async {

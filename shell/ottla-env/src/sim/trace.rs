@@ -15,7 +15,8 @@ impl Trace {
     /// through here.
     pub(super) fn add_bytes(&mut self, bytes: &[u8]) {
         self.add(bytes.len() as u64);
-        let (mut lanes, (blocks, rest)) = ([1_u64, 2, 3, 4], bytes.as_chunks::<32>());
+        let mut lanes = [1_u64, 2, 3, 4];
+        let (blocks, rest) = bytes.as_chunks::<32>();
         for block in blocks {
             for (lane, word) in lanes.iter_mut().zip(block.as_chunks::<8>().0) {
                 let word = u64::from_le_bytes(*word);

@@ -48,7 +48,8 @@ type PartSender = mpsc::Sender<HttpResult<BacklogPart>>;
 impl BacklogReader {
     /// Starts reading. The channel closes when the turn ends, or when the shared reader has the remaining records.
     pub(super) fn start(self, tails: Arc<TopicTails>) -> mpsc::Receiver<HttpResult<BacklogPart>> {
-        let ((sender, parts), env) = (mpsc::channel(1), self.node.env.clone());
+        let (sender, parts) = mpsc::channel(1);
+        let env = self.node.env.clone();
         drop(env.spawn("http backlog", async move {
             let reading = async {
                 let _turn = tails.own_readers.acquire().await;
@@ -74,7 +75,8 @@ impl BacklogReader {
         self.partitions
             .iter()
             .try_for_each(|one| consumer.seek(one, self.offsets[&one.partition]))?;
-        let (ends_at, began_at) = (env.now() + TURN_MAX, self.offsets.clone());
+        let ends_at = env.now() + TURN_MAX;
+        let began_at = self.offsets.clone();
         let mut source = EventSource::new(&node, self.owner.clone(), self.format);
         while env.now() < ends_at && self.is_behind()? {
             // Half of the memory stays free for sending chunks to clients; without that, no reader could ever finish.

@@ -160,7 +160,8 @@ impl JobAcquisition<'_> {
     }
 
     async fn round(&mut self, topic: &FoundTopic, is_first: bool) -> HttpResult<AcquireRound> {
-        let (env, (leaders, mut last_error)) = (&self.call.env, self.leaders(topic)?);
+        let env = &self.call.env;
+        let (leaders, mut last_error) = self.leaders(topic)?;
         // In the first round no leader waits, so that jobs at a later leader are found at once.
         let share = match is_first && leaders.len() > 1 {
             true => Duration::ZERO,

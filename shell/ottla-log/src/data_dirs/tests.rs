@@ -183,7 +183,8 @@ fn directories_of_different_runs_are_not_intact() {
     let sim = Sim::new(6);
     let env = sim.node("n");
     sim.block_on(async {
-        let (dirs, file) = (open(&env, &["/a", "/b"], false), Path::new("/b/ottla.run"));
+        let dirs = open(&env, &["/a", "/b"], false);
+        let file = Path::new("/b/ottla.run");
         dirs.note_run(5, RunStage::Running);
         let old = env.disk().read_file(file, 1000).unwrap();
         dirs.note_run(6, RunStage::Running);

@@ -52,7 +52,8 @@ impl<D: Disk> Freeing<D> {
     pub(crate) fn new(disk: D, handles_max: usize) -> Freeing<D> {
         let queue =
             FreeingQueue { files: VecDeque::new(), folders: VecDeque::new(), is_running: false };
-        let (is_urgent, queue) = (AtomicBool::new(true), Mutex::new(queue));
+        let is_urgent = AtomicBool::new(true);
+        let queue = Mutex::new(queue);
         Freeing { disk, files_max: handles_max / HANDLES_PARTS, is_urgent, queue }
     }
 

@@ -49,8 +49,8 @@ impl Pacer {
             self.debt = Duration::ZERO;
         }
         let writes = u32::try_from(totals.writes.saturating_sub(self.seen.writes));
-        let (writes, time) =
-            (writes.unwrap_or(u32::MAX), totals.time.saturating_sub(self.seen.time));
+        let writes = writes.unwrap_or(u32::MAX);
+        let time = totals.time.saturating_sub(self.seen.time);
         if writes == 0 {
             return;
         }

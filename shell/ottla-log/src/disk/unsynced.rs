@@ -103,7 +103,8 @@ mod tests {
     /// Goal: a change that comes while a sync runs needs another sync.
     #[test]
     fn a_sync_covers_only_earlier_changes() {
-        let (a, b) = (Path::new("a"), Path::new("b"));
+        let a = Path::new("a");
+        let b = Path::new("b");
         let mut unsynced = Unsynced::default();
         unsynced.note_file(a);
         unsynced.note_file(b);
@@ -118,7 +119,8 @@ mod tests {
         assert!(unsynced.is_empty());
         // Two syncs run at the same time, and the slower one began earlier.
         unsynced.note_file(a);
-        let (slow, quick) = (unsynced.work(), unsynced.work());
+        let slow = unsynced.work();
+        let quick = unsynced.work();
         unsynced.synced(&quick);
         unsynced.note_file(a);
         unsynced.synced(&slow);

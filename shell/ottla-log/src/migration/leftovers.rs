@@ -56,7 +56,8 @@ fn swap_log<D: Disk>(folder: &DiskFolder<'_, D>, base_offset: i64) -> Result<(),
     let swap = staged(base_offset, SegmentFileKind::Log, FileStage::Swap);
     let last_offset = folder.with_file(&swap, |file, found| {
         let source = FileView { file, size: found.len };
-        let (mut walk, mut last_offset) = (HeaderWalk::new(&source, 0), base_offset);
+        let mut walk = HeaderWalk::new(&source, 0);
+        let mut last_offset = base_offset;
         while let Some((_, header)) = walk.next_batch()? {
             last_offset = header.last_offset();
         }

@@ -59,7 +59,8 @@ pub(super) fn read_summary<D: Disk>(
         }
         let mut fits = position == 0 || record.max_timestamp >= record.first_timestamp;
         record.size = position;
-        let (mut walk, mut next_offset) = (HeaderWalk::new(&source, position), base_offset);
+        let mut walk = HeaderWalk::new(&source, position);
+        let mut next_offset = base_offset;
         while let Some((_, header)) = walk.next_batch()? {
             fits &= header.base_offset >= next_offset;
             record.note(header.last_offset(), header.max_timestamp, header.size_in_bytes());
@@ -97,7 +98,8 @@ pub(super) fn scan<D: Disk>(
     let log = name(base_offset, Log);
     let scanned = folder.with_file(&log, |file, found| {
         let mut record = SegmentRecord::empty(base_offset, found.modified_ms);
-        let (empty, source) = (Segment::new(base_offset, 0, 0), FileView { file, size: found.len });
+        let empty = Segment::new(base_offset, 0, 0);
+        let source = FileView { file, size: found.len };
         let recovered = recover(empty, &source, &LogConfig::default(), |_, header, batch| {
             record.note(header.last_offset(), header.max_timestamp, header.size_in_bytes());
             visit(header, batch);
@@ -136,7 +138,8 @@ fn has_old_message(file: &impl File, position: u64, size: u64) -> io::Result<boo
         return Ok(false);
     }
     file.read_exact_at(&mut head, position)?;
-    let (length, crc) = (u64::from((&head[8..]).get_u32()), u64::from((&head[12..]).get_u32()));
+    let length = u64::from((&head[8..]).get_u32());
+    let crc = u64::from((&head[12..]).get_u32());
     if head[16] > 1 || !(OLD_MESSAGE_BYTES_MIN..=size - position - 12).contains(&length) {
         return Ok(false);
     }
@@ -181,7 +184,8 @@ pub(super) fn save_aborted<D: Disk>(
         let mut index = TxnIndex::new();
         aborted[first..].iter().for_each(|one| index.append(*one));
         aborted = &aborted[..first];
-        let (file, bytes) = (name(segment.base_offset, SegmentFileKind::TxnIndex), index.encode());
+        let file = name(segment.base_offset, SegmentFileKind::TxnIndex);
+        let bytes = index.encode();
         if folder.read(&file)?.unwrap_or_default() != bytes {
             folder.write(&file, &bytes)?;
         }

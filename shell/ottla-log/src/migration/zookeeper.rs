@@ -92,7 +92,8 @@ impl<'a, D: Disk> ZooKeeperBroker<'a, D> {
         let cluster_id =
             properties.lines().find_map(|line| line.trim().strip_prefix("cluster.id="));
         self.cluster_id = self.cluster_id.take().or(cluster_id.map(str::to_owned));
-        let (names, offsets) = (root.names()?, KafkaOffsets::read(&root)?);
+        let names = root.names()?;
+        let offsets = KafkaOffsets::read(&root)?;
         for (name, parsed) in adopt::folders(&root, &names)? {
             if parsed.role != DirRole::Current || name == METADATA_FOLDER {
                 continue;

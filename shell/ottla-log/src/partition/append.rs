@@ -236,7 +236,8 @@ fn check_producers(
     options: &AppendOptions,
 ) -> Result<ProducerCheck, AppendError> {
     let origin = options.origin;
-    let (mut markers, mut at) = (SmallVec::new(), 0);
+    let mut markers = SmallVec::new();
+    let mut at = 0;
     for header in &validated.batches {
         let end = at + header.size_in_bytes();
         let mut marker = None;

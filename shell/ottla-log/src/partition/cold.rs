@@ -129,7 +129,8 @@ impl<E: Env> PartitionLog<E> {
             return Err(ReadError::Deleted);
         }
         if offset < state.offsets.local_log_start || offset > state.offsets.log_end {
-            let (local_log_start, log_end) = (state.offsets.local_log_start, state.offsets.log_end);
+            let local_log_start = state.offsets.local_log_start;
+            let log_end = state.offsets.log_end;
             return Err(ReadError::OffsetOutOfRange { local_log_start, log_end });
         }
         Ok(view_in(&state, offset))
@@ -168,7 +169,8 @@ impl<E: Env> PartitionLog<E> {
         view: &SegmentView,
         kind: SegmentFileKind,
     ) -> Result<OpenOf<E>, DiskError> {
-        let (base_offset, handles) = (view.record.base_offset, &self.volume.handles);
+        let base_offset = view.record.base_offset;
+        let handles = &self.volume.handles;
         if view.record.is_swap {
             let path = self.folder().join(staged(base_offset, kind, FileStage::Swap));
             match handles.existing(&path) {
@@ -188,10 +190,8 @@ impl<E: Env> PartitionLog<E> {
         offsets: Range<i64>,
         limits: BatchRunLimits,
     ) -> io::Result<Option<ColdRecords<E>>> {
-        let (file, from) = (
-            self.open_file(view, SegmentFileKind::Log).map_err(|error| error.source)?,
-            offsets.start,
-        );
+        let file = self.open_file(view, SegmentFileKind::Log).map_err(|error| error.source)?;
+        let from = offsets.start;
         let source = FileView { file: &**file, size: view.record.size };
         let entry = self.index_entry(view, from).map_err(io::Error::other)?;
         let start = u64::from(entry.position);
@@ -317,7 +317,8 @@ impl<E: Env> PartitionLog<E> {
         if !matches!(error, ReadError::Io { .. }) || self.has_vanished(offset) {
             return;
         }
-        let (now, mut last) = (self.volume.env.now(), self.volume.failed_read.lock());
+        let now = self.volume.env.now();
+        let mut last = self.volume.failed_read.lock();
         if last.is_some_and(|last| now.since(last) < FAILED_READ_PAUSE) {
             return;
         }
@@ -397,7 +398,8 @@ fn verify_near<F: ottla_env::File>(
     entry: OffsetEntry,
     end: u64,
 ) -> io::Result<()> {
-    let (size, from) = (view.record.size, u64::from(entry.position));
+    let size = view.record.size;
+    let from = u64::from(entry.position);
     let source = FileView { file: &**file, size };
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     let indexed = if from == 0 { None } else { HeaderWalk::short(&source, from).next_batch()? };
@@ -409,7 +411,8 @@ fn verify_near<F: ottla_env::File>(
     if ordered.end > end || ordered.end == size {
         return Ok(());
     }
-    let (unread_end, mut walk) = (ordered.end, BatchWalk::new(ordered.end));
+    let unread_end = ordered.end;
+    let mut walk = BatchWalk::new(ordered.end);
     while ordered.end <= end.saturating_add(VERIFY_BYTES) {
         let next = walk.next_batch(&source)?.map_err(|damage| invalid(damage.to_string()))?;
         let Some((position, header, _)) = next else { break };
@@ -468,7 +471,8 @@ fn failed(error: &DiskError) -> ReadError {
 }
 
 pub(super) fn io_error(path: &Path, error: &io::Error) -> ReadError {
-    let (path, what) = (PathBuf::from(path), error.to_string());
+    let path = PathBuf::from(path);
+    let what = error.to_string();
     match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
             ReadError::Corrupt { path, what }

@@ -170,7 +170,8 @@ impl<E: Env> PartitionLog<E> {
     /// The offset up to which a flush writes. It leaves out records that the WAL writer is about to append directly. Otherwise the
     /// writer would find the files locked, and write those records to the write-ahead log too.
     fn flush_end(&self, state: &mut LogState) -> i64 {
-        let (wal, offsets) = (&self.volume.wal, state.offsets);
+        let wal = &self.volume.wal;
+        let offsets = state.offsets;
         let is_direct = state.wal.direct_append_lsn > wal.flushed()
             && offsets.flushed_end >= offsets.durable_end;
         if is_direct && offsets.flushed_end < offsets.log_end {
@@ -445,7 +446,8 @@ pub(super) fn piece_end(state: &LogState, bytes_max: u64) -> i64 {
     if bytes_max == u64::MAX {
         return i64::MAX;
     }
-    let (mut bytes, mut end) = (0, i64::MAX);
+    let mut bytes = 0;
+    let mut end = i64::MAX;
     for batch in state.tail.from(state.offsets.flushed_end) {
         if bytes >= bytes_max {
             end = end.min(batch.base_offset);
@@ -487,7 +489,8 @@ fn writeback_due(start: u64, end: u64) -> Option<Range<u64>> {
     if end - start >= WRITE_BYTES_MAX as u64 / 4 {
         return Some(start..end);
     }
-    let (before, after) = (start / WRITEBACK_BYTES, end / WRITEBACK_BYTES);
+    let before = start / WRITEBACK_BYTES;
+    let after = end / WRITEBACK_BYTES;
     (before < after).then(|| before * WRITEBACK_BYTES..after * WRITEBACK_BYTES)
 }
 
@@ -496,8 +499,11 @@ fn writeback_due(start: u64, end: u64) -> Option<Range<u64>> {
 fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
     let mut facts = *state.segments.list.last().expect("next_chunk made a segment");
     let position = facts.size;
-    let (mut batches, mut bytes, mut next_offset) = (Vec::new(), 0, state.offsets.flushed_end);
-    let (mut buffers, mut held) = (SmallVec::new(), None);
+    let mut batches = Vec::new();
+    let mut bytes = 0;
+    let mut next_offset = state.offsets.flushed_end;
+    let mut buffers = SmallVec::new();
+    let mut held = None;
     for batch in state.tail.from(state.offsets.flushed_end) {
         let length = batch.len();
         let full =
@@ -536,8 +542,9 @@ fn gather(state: &mut LogState, end: i64, now_ms: i64) -> Option<Chunk> {
         }
         batches.push((buffers.len() - 1, batch.range()));
     }
-    let (base_offset, fresh, cut) =
-        (facts.base_offset, position == 0, state.file_work.must_truncate && position > 0);
+    let base_offset = facts.base_offset;
+    let fresh = position == 0;
+    let cut = state.file_work.must_truncate && position > 0;
     let chunk = Chunk {
         base_offset,
         position,

@@ -139,7 +139,8 @@ impl<E: Env> PartitionLog<E> {
             without(own, &merged(gaps.collect())).is_empty()
         };
         let mut state = self.state.lock();
-        let (log_end, role) = (state.offsets.log_end, &mut state.role);
+        let log_end = state.offsets.log_end;
+        let role = &mut state.role;
         if role.source != AppendSource::Following(epoch) || last.offsets.end > log_end {
             return;
         }
@@ -159,7 +160,8 @@ impl<E: Env> PartitionLog<E> {
     /// and to gaps below its local log start offset.
     pub fn note_accepted(&self, leaders: &[LogGap], before: i64) {
         let state = self.state.lock();
-        let (own, known) = (state.offsets, self.gap_ranges());
+        let own = state.offsets;
+        let known = self.gap_ranges();
         for LogGap { offsets, .. } in leaders.iter().filter(|gap| gap.is_accepted && !state.deleted)
         {
             let passed = offsets.start..offsets.end.min(own.log_end);

@@ -96,7 +96,8 @@ impl<E: Env> PartitionLog<E> {
     /// The largest timestamp from the local log start offset to `upper`, or -1. Segments and batches that lie wholly in this range
     /// have it cached. The others, at most one at each end, are read.
     fn largest_timestamp_within(self: &Arc<Self>, upper: i64) -> Result<i64, ReadError> {
-        let (mut largest, mut partly) = (-1, Vec::new());
+        let mut largest = -1;
+        let mut partly = Vec::new();
         let local_log_start = {
             let state = self.state.lock();
             let next_bases = state.segments.list.iter().skip(1).map(|next| next.base_offset);
@@ -127,7 +128,8 @@ impl<E: Env> PartitionLog<E> {
         range: Range<i64>,
         local_log_start: i64,
     ) -> Result<i64, ReadError> {
-        let (mut from, mut largest) = (range.start, -1);
+        let mut from = range.start;
+        let mut largest = -1;
         while from < range.end {
             let options =
                 ReadOptions { max_bytes: SCAN_BYTES, min_one_batch: true, upper: range.end };

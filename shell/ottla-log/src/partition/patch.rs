@@ -59,7 +59,8 @@ impl<E: Env> PartitionLog<E> {
             }
             if let Some(part) = self.find_part_to_fetch(&view, from..offsets.end)? {
                 let is_compacted = self.may_be_compacted();
-                let (position, next_offset) = (part.bytes.start, part.offsets.start);
+                let position = part.bytes.start;
+                let next_offset = part.offsets.start;
                 let log = Arc::clone(self);
                 return Ok(Some(SegmentPatch {
                     log,
@@ -84,8 +85,8 @@ impl<E: Env> PartitionLog<E> {
         view: &SegmentView,
         offsets: Range<i64>,
     ) -> Result<Option<DamagedPart>, RepairError> {
-        let (source, path) =
-            (self.salvage(&view.record, false)?, self.log_path(view.record.base_offset));
+        let source = self.salvage(&view.record, false)?;
+        let path = self.log_path(view.record.base_offset);
         let mut walk =
             self.walk_near(view, offsets.start, &source).map_err(|_| RepairError::Outdated)?;
         while let Some(part) = walk.next_part(&source).map_err(DiskError::at("read", &path))? {
@@ -127,7 +128,8 @@ impl<E: Env> PartitionLog<E> {
 
     fn end_mark(&self, offsets: &Range<i64>) {
         let state = self.state.lock();
-        let (local_log_start, mut has_ended) = (state.offsets.local_log_start, false);
+        let local_log_start = state.offsets.local_log_start;
+        let mut has_ended = false;
         self.volume.damage.update(self.number, |mark| {
             let is_within = offsets.start <= mark.offsets.start.max(local_log_start)
                 && mark.offsets.end <= offsets.end;
@@ -183,7 +185,8 @@ impl<E: Env> PartitionLog<E> {
         position: u64,
         bytes: &[u8],
     ) -> Result<(), RepairError> {
-        let (disk, path) = (self.volume.env.disk(), self.log_path(view.record.base_offset));
+        let disk = self.volume.env.disk();
+        let path = self.log_path(view.record.base_offset);
         let file = {
             let _files = self.files.lock();
             if !self.is_listed(view) {

@@ -13,7 +13,8 @@ impl<E: Env> PartitionLog<E> {
     /// The offset from which on compaction has dropped no tombstone and no transaction marker. A follower that has reached this
     /// offset has missed none of them, however long it was offline. `None` for logs that are not compacted.
     pub fn purged_end(&self) -> Option<i64> {
-        let (is_damaged, state) = (self.is_damaged(), self.state.lock());
+        let is_damaged = self.is_damaged();
+        let state = self.state.lock();
         let end = state.config.cleanup_policy.compact.then_some(state.role.purged_end);
         if is_damaged { Some(PURGED_AND_DAMAGED) } else { end }
     }

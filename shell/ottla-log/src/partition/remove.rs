@@ -35,7 +35,8 @@ impl<E: Env> PartitionLog<E> {
         part: RemovedPart<'_>,
         why: RemovalReason,
     ) -> Result<u64, StageError> {
-        let (start, end) = (state.offsets.local_log_start, state.offsets.log_end);
+        let start = state.offsets.local_log_start;
+        let end = state.offsets.log_end;
         let log_start_offset = state.tier_start.unwrap_or(start).min(start);
         let (kind, offset, removed) = match part {
             RemovedPart::From(offset, _) => (EntryKind::Truncate, offset, offset..end),

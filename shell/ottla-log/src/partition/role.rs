@@ -99,7 +99,8 @@ impl<E: Env> PartitionLog<E> {
     pub fn lead(self: &Arc<Self>, epoch: i32) -> Result<(), LogError> {
         self.assign_leader_epoch(epoch)?;
         let mut state = self.state.lock();
-        let (log_end, role) = (state.offsets.log_end, &mut state.role);
+        let log_end = state.offsets.log_end;
+        let role = &mut state.role;
         (role.source, role.doubt) = (AppendSource::Leading(epoch), None);
         (role.is_start_guessed, role.kept_gaps_end) = (false, log_end);
         Ok(())
@@ -235,7 +236,8 @@ impl<E: Env> PartitionLog<E> {
     /// The leader epoch of the last record, also if retention has deleted it. An epoch without records does not count.
     pub fn epoch_of_last_record(&self) -> Option<i32> {
         let state = self.state.lock();
-        let (epochs, log_end) = (&state.derived.epochs, state.offsets.log_end);
+        let epochs = &state.derived.epochs;
+        let log_end = state.offsets.log_end;
         let of_deleted =
             || if log_end > 0 { epochs.latest().map(|entry| entry.epoch) } else { None };
         epochs.epoch_for_offset(log_end - 1).or_else(of_deleted)
@@ -255,7 +257,8 @@ impl<E: Env> PartitionLog<E> {
         state: &mut LogState,
         replicated: bool,
     ) -> Result<(), LogError> {
-        let (offset, extra) = (state.offsets.high_watermark, i64::from(replicated));
+        let offset = state.offsets.high_watermark;
+        let extra = i64::from(replicated);
         self.stage_control(state, EntryKind::Commit, offset, extra)?;
         state.role.noted_commit = offset;
         Ok(())

@@ -171,7 +171,9 @@ impl<E: Env> PartitionLog<E> {
         let unread = |error| DiskError::at("read", &path)(error);
         let mut kept = SegmentRecord::empty(segment.base_offset, segment.created_ms);
         kept.modified_ms = segment.modified_ms;
-        let (mut end, mut reached, offset) = (segment.base_offset, 0, prefix.offset);
+        let mut end = segment.base_offset;
+        let mut reached = 0;
+        let offset = prefix.offset;
         let source = FileView { file: &**file, size: segment.size };
         let mut walk = CheckedWalk::new(0, end..limit, Vec::new());
         let mut ends_in_damage = false;
@@ -248,7 +250,8 @@ impl LogPrefix {
         known: (i64, &Producers),
     ) {
         let DamagedPart { bytes, offsets, repaired } = part;
-        let (bytes, mut timestamp) = (bytes.end - bytes.start, kept.max_timestamp);
+        let bytes = bytes.end - bytes.start;
+        let mut timestamp = kept.max_timestamp;
         match repaired {
             Some((header, batch)) => {
                 self.pass_batch(&header, &batch, known);

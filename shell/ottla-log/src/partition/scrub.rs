@@ -48,8 +48,8 @@ impl<E: Env> PartitionLog<E> {
         if view.record.is_swap {
             return Err(RepairError::Outdated);
         }
-        let (source, walk) =
-            (self.salvage(&view.record, true)?, self.walk_whole(&view).reading(STEP_BYTES));
+        let source = self.salvage(&view.record, true)?;
+        let walk = self.walk_whole(&view).reading(STEP_BYTES);
         let segment = Segment::new(view.record.base_offset, view.record.created_ms, 0);
         Ok(Some(SegmentScrub {
             log: Arc::clone(self),
@@ -73,7 +73,8 @@ impl<E: Env> SegmentScrub<E> {
     /// # Errors
     /// Transient disk errors, and [`RepairError::Outdated`] if the segment has changed.
     pub fn step(&mut self) -> Result<Option<u64>, RepairError> {
-        let (log, from) = (Arc::clone(&self.log), self.walk.position());
+        let log = Arc::clone(&self.log);
+        let from = self.walk.position();
         let (Some(_open), true) = (log.keep_open(), log.is_listed(&self.view)) else {
             return Err(RepairError::Outdated);
         };
@@ -101,7 +102,8 @@ impl<E: Env> SegmentScrub<E> {
     /// Rewrites the index files of a sealed segment if they differ from the batches. The active segment needs no such check: its
     /// indexes are in memory, and their files are checked when they are loaded.
     fn check_indexes(&self) -> Result<(), RepairError> {
-        let (log, base_offset) = (&self.log, self.view.record.base_offset);
+        let log = &self.log;
+        let base_offset = self.view.record.base_offset;
         let is_own = |damage: &crate::repair::damage::Damage| {
             (base_offset..self.view.end).contains(&damage.offsets.start)
         };

@@ -164,7 +164,8 @@ impl<E: Env> PartitionLog<E> {
         state: &mut LogState,
         front: &TieredPrefix,
     ) -> Result<(), LogError> {
-        let (bytes, offset) = (front.encode(), front.start);
+        let bytes = front.encode();
+        let offset = front.start;
         let head = EntryHead { kind: EntryKind::Tier, number: self.number, offset, extra: 0 };
         let payload =
             EntryPayload::new(bytes.len(), |room: &mut [u8]| room.copy_from_slice(&bytes));

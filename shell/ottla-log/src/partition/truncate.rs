@@ -123,7 +123,8 @@ impl<E: Env> PartitionLog<E> {
     fn sync_before_truncation(&self, offset: i64, written: &Unsynced) -> Result<(), LogError> {
         let has_effect = {
             let state = self.state.lock();
-            let (end, latest) = (state.offsets.log_end, state.derived.epochs.latest());
+            let end = state.offsets.log_end;
+            let latest = state.derived.epochs.latest();
             offset < end || latest.is_some_and(|latest| latest.start_offset >= end)
         };
         if self.volume.options.flush == FlushMode::Wal || !has_effect {

@@ -46,7 +46,8 @@ impl<E: Env> PartitionLog<E> {
         if state.segments.rewrites != view.rewrites {
             return Ok(None);
         }
-        let (local_log_start, log_end) = (state.offsets.local_log_start, state.offsets.log_end);
+        let local_log_start = state.offsets.local_log_start;
+        let log_end = state.offsets.log_end;
         if read.start < local_log_start {
             return Err(ReadError::OffsetOutOfRange { local_log_start, log_end });
         }

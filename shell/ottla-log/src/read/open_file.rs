@@ -188,7 +188,8 @@ impl<F> OpenFile<F> {
 
     /// Counts `range` as waiting to be sent until the result is dropped.
     fn queue(&self, range: Range<u64>) -> Arc<Range<u64>> {
-        let (range, queued) = (Arc::new(range), &mut self.known.lock().queued);
+        let range = Arc::new(range);
+        let queued = &mut self.known.lock().queued;
         if queued.len() == queued.capacity() {
             queued.retain(|one| one.strong_count() > 0);
             // Leave room for as many entries again, so that the cleanup above has constant amortized cost.
@@ -215,7 +216,8 @@ pub struct FileRange<F> {
 
 impl<F> Clone for FileRange<F> {
     fn clone(&self) -> FileRange<F> {
-        let (file, queued) = (Arc::clone(&self.file), Arc::clone(&self.queued));
+        let file = Arc::clone(&self.file);
+        let queued = Arc::clone(&self.queued);
         FileRange { file, position: self.position, len: self.len, queued }
     }
 }

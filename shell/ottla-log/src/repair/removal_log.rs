@@ -120,7 +120,9 @@ impl RemovalLog {
     ) {
         use RemovalReason::{AsideExpired, AsideForSpace, Compacted, Empty, Snapshot, Tiered};
         self.counts[why as usize].fetch_add(1, Ordering::Relaxed);
-        let (reason, from, to) = (why.name(), offsets.start, offsets.end);
+        let reason = why.name();
+        let from = offsets.start;
+        let to = offsets.end;
         match why {
             AsideExpired | AsideForSpace => {
                 tracing::warn!(%log, reason, from, to, "removed a log that was set aside");

@@ -397,7 +397,8 @@ impl<E: Env> Cleaning<E> {
     /// Completes the files of a group and hands them to the log. Returns the number of bytes written.
     fn end_group(&mut self) -> Result<u64, CleaningError> {
         let mut segment = self.writer.take().expect("the group has begun").segment;
-        let (base_offset, written) = (segment.base_offset(), segment.complete());
+        let base_offset = segment.base_offset();
+        let written = segment.complete();
         let end = self.groups.front().map_or(self.groups_end, |next| next[0].base_offset);
         let cleaned_end = self.groups.is_empty().then_some(self.rules.mapped_end);
         let replacement = Replacement { cleaned_end, ..segment.into_replacement(end) };
@@ -420,7 +421,8 @@ impl<E: Env> Cleaning<E> {
                 let file = self.log.open_sealed(record.base_offset)?;
                 let after = self.bases.partition_point(|base| *base <= record.base_offset);
                 let end = self.bases.get(after).copied().unwrap_or(self.range.end);
-                let (walk, offsets) = (BatchWalk::new(0), record.base_offset..end);
+                let walk = BatchWalk::new(0);
+                let offsets = record.base_offset..end;
                 self.reader = Some(SegmentReader { record, file, walk, position: 0, offsets });
             }
             let Some(reader) = &mut self.reader else { continue };

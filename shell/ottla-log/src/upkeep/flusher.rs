@@ -206,7 +206,8 @@ impl<E: Env> Flusher<E> {
     }
 
     fn due(&self) -> DueWork {
-        let (wal, options) = (&self.volume.wal, &self.volume.options);
+        let wal = &self.volume.wal;
+        let options = &self.volume.options;
         if wal.is_sealed() {
             return DueWork::Close;
         }
@@ -288,7 +289,8 @@ impl<E: Env> Flusher<E> {
 
     /// Flushes the partitions that have new batches or pending changes to their files.
     async fn flush_dirty(&mut self) -> Result<(), Halt> {
-        let (wal, now) = (&self.volume.wal, self.volume.env.now());
+        let wal = &self.volume.wal;
+        let now = self.volume.env.now();
         let bytes = wal.next_lsn().saturating_sub(wal.flushed());
         let age = now.since(std::mem::replace(&mut self.last_began, now));
         let mut schedule = FlushSchedule::new(now, bytes, age, self.volume.options.flush_bytes);
@@ -317,7 +319,8 @@ impl<E: Env> Flusher<E> {
         partition: &Arc<PartitionLog<E>>,
         schedule: &mut FlushSchedule,
     ) -> Result<(), Halt> {
-        let (mut livelock, mut written) = (LivelockDetector::new(), 0);
+        let mut livelock = LivelockDetector::new();
+        let mut written = 0;
         while !self.is_urgent() {
             if !self.may_continue(&mut livelock, written) {
                 return Err(Halt::Offline);
@@ -337,7 +340,8 @@ impl<E: Env> Flusher<E> {
 
     /// Whether the pass is urgent, because appends or a shutdown may soon have to wait for it.
     fn is_urgent(&self) -> bool {
-        let (wal, options) = (&self.volume.wal, &self.volume.options);
+        let wal = &self.volume.wal;
+        let options = &self.volume.options;
         let is_behind = wal.next_lsn().saturating_sub(wal.flushed()) >= 2 * options.flush_bytes;
         let is_troubled = self.must_retry || self.space.is_short() || wal.is_stalled();
         is_behind || is_troubled || wal.was_busy() || wal.is_sealed() || wal.is_half_full()
@@ -515,7 +519,8 @@ impl<E: Env> Flusher<E> {
 
     /// Frees all staging buffers if everything is flushed and the last pass was at least `flush_age_ms` ago.
     fn free_idle_memory(&mut self) {
-        let (wal, options) = (&self.volume.wal, &self.volume.options);
+        let wal = &self.volume.wal;
+        let options = &self.volume.options;
         let age = self.volume.env.now().since(self.last_pass);
         let is_idle = wal.next_lsn() == wal.flushed();
         if self.is_memory_freed || !is_idle || age < Duration::from_millis(options.flush_age_ms) {

@@ -79,7 +79,8 @@ impl<E: Env> SegmentRewrite<E> {
     pub fn take(&mut self, records: &Bytes, high_watermark: i64) -> Result<bool, RepairError> {
         let log = Arc::clone(&self.log);
         let Some(_open) = log.keep_open() else { return Err(RepairError::Outdated) };
-        let (end, before) = (self.wanted().end, self.next_offset);
+        let end = self.wanted().end;
+        let before = self.next_offset;
         if high_watermark < end {
             return Err(RepairError::Unfit("it has not committed these records"));
         }
@@ -146,9 +147,11 @@ impl<E: Env> SegmentRewrite<E> {
     /// If a disk operation fails, and [`RepairError::Unaccepted`] if the segment has damage whose loss the operator has not
     /// accepted.
     pub fn drop_damage(mut self) -> Result<(), RepairError> {
-        let (log, base_offset) = (Arc::clone(&self.log), self.old[0].0.base_offset);
+        let log = Arc::clone(&self.log);
+        let base_offset = self.old[0].0.base_offset;
         let Some(_open) = log.keep_open() else { return Err(RepairError::Outdated) };
-        let (writer, mut markers) = (self.writer()?, BTreeSet::new());
+        let writer = self.writer()?;
+        let mut markers = BTreeSet::new();
         let dropped = log.copy_without_damage(base_offset, |batch| {
             let header = BatchHeader::parse(batch).expect("the walk gives whole batches");
             let is_abort =

@@ -40,7 +40,8 @@ impl<E: Env> SegmentWriter<E> {
         old: Vec<SegmentRecord>,
         config: Arc<LogConfig>,
     ) -> Result<SegmentWriter<E>, DiskError> {
-        let (first, last) = (old[0], old[old.len() - 1]);
+        let first = old[0];
+        let last = old[old.len() - 1];
         let empty = SegmentRecord::empty(first.base_offset, first.created_ms);
         Ok(SegmentWriter {
             file: create(log, first.base_offset, SegmentFileKind::Log)?,
@@ -93,8 +94,8 @@ impl<E: Env> SegmentWriter<E> {
             (SegmentFileKind::TxnIndex, &indexes.txn, has_txn_index),
         ];
         for (kind, content, _) in files.into_iter().filter(|(.., is_needed)| *is_needed) {
-            let (file, path) =
-                (create(&self.log, base_offset, kind)?, self.log.cleaned_path(base_offset, kind));
+            let file = create(&self.log, base_offset, kind)?;
+            let path = self.log.cleaned_path(base_offset, kind);
             file.write_all_at(content, 0).map_err(DiskError::at("write", &path))?;
             file.sync_data().map_err(DiskError::at(SYNC_NEW, &path))?;
             bytes += content.len() as u64;

@@ -68,7 +68,8 @@ fn check_unpacked(
         return Ok((*skimmed.timestamps.end()).max(-1));
     }
     let mut invalid = InvalidRecords::default();
-    let (mut index, mut max_timestamp) = (0, -1);
+    let mut index = 0;
+    let mut max_timestamp = -1;
     for record in RecordRefs::new(header, body) {
         let record = record.map_err(|error| Rejection::invalid_record(error.to_string()))?;
         if record.offset_delta != index {

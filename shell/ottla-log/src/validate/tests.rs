@@ -227,7 +227,8 @@ proptest! {
         let passed = validate(batch.clone(), &rules(&config)).unwrap();
         verify_crc(&passed.records).unwrap();
         prop_assert_eq!(read(&passed.records), read(&batch));
-        let (before, after) = (BatchHeader::parse(&batch).unwrap(), passed.batches[0]);
+        let before = BatchHeader::parse(&batch).unwrap();
+        let after = passed.batches[0];
         prop_assert_eq!(
             (before.producer_id, before.producer_epoch, before.base_sequence, before.is_transactional()),
             (after.producer_id, after.producer_epoch, after.base_sequence, after.is_transactional())

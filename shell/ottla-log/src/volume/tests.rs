@@ -16,7 +16,8 @@ use crate::write::wal::{Wal, WalEpochId};
 /// The WAL writer and the flusher both sync the same segment, and the first sync fails. Returns the error of the second.
 fn second_sync_after(errno: Errno) -> Option<String> {
     let sim = Sim::new(1);
-    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let env = sim.node("n");
+    let disk = sim.disk("n");
     let options = DataDirOptions::new(Path::new("/data"));
     let epoch_id = WalEpochId { directory: Uuid::ONE, epoch: 1 };
     let wal = Arc::new(Wal::new(env.clone(), &options, epoch_id, 0));
@@ -27,7 +28,8 @@ fn second_sync_after(errno: Errno) -> Option<String> {
     volume.handles.fresh(path).unwrap().write_all_at(b"records", 0).unwrap();
     let mut written = Unsynced::default();
     written.note_file(path);
-    let (of_writer, of_flusher) = (written.work(), written.work());
+    let of_writer = written.work();
+    let of_flusher = written.work();
     disk.plan(DiskFault::new(errno).on_all(Op::Sync).times(1));
     assert!(volume.sync(&of_writer).is_err());
     // Close the file, because the kernel would not report the error to a new descriptor either.

@@ -63,8 +63,10 @@ fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
         let options =
             DataDirOptions { direct_append_bytes_min: Some(direct_append_bytes_min), ..options() };
         let sim = Sim::new(3);
-        let (env, recording) = (sim.node("n"), sim.disk("n").record());
-        let (old, new) = (id("t", 1, 0), id("t", incarnation, 0));
+        let env = sim.node("n");
+        let recording = sim.disk("n").record();
+        let old = id("t", 1, 0);
+        let new = id("t", incarnation, 0);
         let (dir, _) = DataDir::open(env, options.clone()).unwrap();
         let log = dir.create_partition(&old, config()).unwrap();
         sim.block_on(write(&dir, &log, 0..count));
@@ -81,7 +83,8 @@ fn a_power_cut_leaves_each_record_in_the_log_or_aside() {
                 LossPlan::lose_all(),
                 LossPlan::seeded(prefix as u64).in_flight(),
             ] {
-                let (sim, disk) = (Sim::new(1), recording.state_at(prefix, &plan));
+                let sim = Sim::new(1);
+                let disk = recording.state_at(prefix, &plan);
                 // The operator can read the set-aside log even before recovery has finished its folder.
                 for aside in inspect::aside_logs(&disk, &options.path).unwrap() {
                     let mut offsets = Vec::new();
@@ -165,7 +168,8 @@ fn other_records_with_the_same_offsets_and_epoch_are_saved_too() {
 #[test]
 fn set_aside_logs_go_after_their_time_or_for_space() {
     let sim = Sim::new(3);
-    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let env = sim.node("n");
+    let disk = sim.disk("n");
     let (dir, _) = DataDir::open(env, options()).unwrap();
     let kafkas = Path::new("/data/k-0.0123456789abcdef0123456789abcdef-stray");
     disk.create_dir_all(kafkas).unwrap();
@@ -201,7 +205,8 @@ fn set_aside_logs_go_after_their_time_or_for_space() {
 #[test]
 fn a_set_aside_link_expires_without_its_target() {
     let root = std::env::temp_dir().join(format!("ottla-log-link-{}", std::process::id()));
-    let (data, target) = (root.join("data"), root.join("elsewhere"));
+    let data = root.join("data");
+    let target = root.join("elsewhere");
     let segment = target.join("00000000000000000000.log");
     let scenario = move |env: OsEnv| async move {
         let options = DataDirOptions { aside_retention_ms: 0, ..small(&data) };

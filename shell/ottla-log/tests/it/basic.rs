@@ -134,7 +134,8 @@ fn a_first_flush_keeps_other_files() {
     let path = folder("others");
     let kept = path.join("orders-0").join("quorum-state");
     let scenario = {
-        let (path, kept) = (path.clone(), kept.clone());
+        let path = path.clone();
+        let kept = kept.clone();
         move |env: OsEnv| async move {
             for round in 0..3 {
                 let (dir, _) = DataDir::open(env.clone(), small(&path)).unwrap();
@@ -171,7 +172,8 @@ fn small_appends_go_before_large_ones_that_wait() {
         let env = sim.node("n");
         sim.block_on(async move {
             // With flush=wal the limit is the number of queued WAL groups. With flush=none it is the size of the buffers.
-            let (buffer_budget_bytes, wal_cap_bytes) = (256 << 10, 1 << 20);
+            let buffer_budget_bytes = 256 << 10;
+            let wal_cap_bytes = 1 << 20;
             let path = std::path::Path::new("/data");
             let options = ottla_log::DataDirOptions {
                 flush,
@@ -264,7 +266,9 @@ fn producers_with_large_appends_all_get_their_answers() {
         let (dir, _) = DataDir::open(env.clone(), options).unwrap();
         let log = dir.create_partition(&id("orders", 1, 0), LogConfig::default()).unwrap();
         let producer = |rounds: usize| {
-            let (dir, log, records) = (dir.clone(), log.clone(), batch(&[&[7; 150_000]], 1000));
+            let dir = dir.clone();
+            let log = log.clone();
+            let records = batch(&[&[7; 150_000]], 1000);
             env.spawn("producer", async move {
                 let append = AppendOptions { defer_write: true, ..AppendOptions::client(0, 1000) };
                 for _ in 0..rounds {

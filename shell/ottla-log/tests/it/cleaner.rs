@@ -71,12 +71,14 @@ pub(crate) type Seen = (i64, Vec<u8>, Option<Vec<u8>>);
 
 /// All committed records, as a `read_committed` consumer sees them, and the headers of all batches.
 pub(crate) fn consume(log: &Log) -> (Vec<Seen>, Vec<BatchHeader>) {
-    let (mut found, mut headers) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut headers = Vec::new();
     let offsets = log.offsets();
     let mut from = offsets.local_log_start_offset.get();
     let mut aborted = log.aborted_transactions(from, offsets.log_end);
     aborted.sort_by_key(|one| one.first_offset);
-    let (mut aborted, mut skipped) = (aborted.into_iter().peekable(), Vec::new());
+    let mut aborted = aborted.into_iter().peekable();
+    let mut skipped = Vec::new();
     while from < offsets.log_end {
         let options = ReadOptions { max_bytes: 700, min_one_batch: true, upper: offsets.log_end };
         let slices = log.read_blocking(from, &options).unwrap();
@@ -355,7 +357,8 @@ fn expired_segments_wait_for_the_cleaner() {
                 append(&log, keyed(BatchOptions::default(), &[(number, Some(&[number; 100]))]));
             }
             settle(&env).await;
-            let (mut cleaning, segments) = (log.clean(&LIMITS).unwrap(), log.segments_count());
+            let mut cleaning = log.clean(&LIMITS).unwrap();
+            let segments = log.segments_count();
             let local_log_start = if by_size { 0 } else { 30 };
             if by_size {
                 // Retention runs every five minutes.

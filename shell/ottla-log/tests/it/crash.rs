@@ -35,7 +35,8 @@ fn described(dir: &Dir) -> String {
     let each = dir.partitions().into_iter().map(|partition| {
         let aborted = partition.aborted_transactions(0, i64::MAX);
         let epochs: Vec<_> = (0..6).map(|epoch| partition.end_offset_for_epoch(epoch)).collect();
-        let (id, offsets) = (partition.id().to_string(), partition.offsets());
+        let id = partition.id().to_string();
+        let offsets = partition.offsets();
         format!("{id}: {offsets:?}, {:?}, {aborted:?}, {epochs:?}", partition.producers())
     });
     each.collect::<Vec<_>>().join("\n")
@@ -94,7 +95,8 @@ impl Scenario {
         let sim = Sim::new(seed);
         let env = sim.node("n");
         let recording = sim.disk("n").record();
-        let (flush_bytes, checkpoint_bytes) = (2 << 10, 5 << 10);
+        let flush_bytes = 2 << 10;
+        let checkpoint_bytes = 5 << 10;
         let path = Path::new("/data");
         let options = DataDirOptions {
             flush,
@@ -113,7 +115,8 @@ impl Scenario {
     }
 
     fn open(&mut self) {
-        let (env, options) = (self.env.clone(), self.script.options.clone());
+        let env = self.env.clone();
+        let options = self.script.options.clone();
         let (dir, _) = self.sim.block_on(async move { DataDir::open(env, options) }).unwrap();
         self.dir = Some(dir);
     }
@@ -188,7 +191,9 @@ fn producer_batch(producer_id: i64, sequence: i32, transactional: bool) -> bytes
 /// a topic, truncation, transactions, clean shutdowns and kills.
 fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
     let mut at = Scenario::new(seed, flush, way);
-    let (a, b, c) = (id("alpha", 1, 0), id("beta", 1, 3), id("alpha", 2, 0));
+    let a = id("alpha", 1, 0);
+    let b = id("beta", 1, 3);
+    let c = id("alpha", 2, 0);
     at.create(&a);
     at.create(&b);
     for number in 0..14u8 {
@@ -304,7 +309,8 @@ fn check(script: &Script, prefix: usize, plan: &LossPlan, seed: u64) -> Result<u
     let files = disk.clone();
     let (_sim, dir) = open(disk, &script.options)?;
     check_files(&dir, &files)?;
-    let (found, description) = (fingerprint(&dir), described(&dir));
+    let found = fingerprint(&dir);
+    let description = described(&dir);
     let matching = (least..=most).find(|step| script.steps[*step].fingerprint == found);
     let Some(step) = matching else {
         let names: Vec<&str> =
@@ -397,7 +403,8 @@ fn cut_power_everywhere(script: &Script) {
     let mut opened = sweep(script, |_| LossPlan::lose_all(), 1);
     opened += sweep(script, |_| LossPlan::kill(), 1);
     opened += sweep(script, |seed| LossPlan::seeded(seed).in_flight(), seeds());
-    let (effects, steps) = (script.recording.len(), script.steps.len());
+    let effects = script.recording.len();
+    let steps = script.steps.len();
     println!("{opened} states, {effects} effects, {steps} steps, {:?}", started.elapsed());
 }
 

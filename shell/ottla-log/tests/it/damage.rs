@@ -107,7 +107,8 @@ fn damaged_records_are_never_returned() {
             continue;
         }
         for _ in 0..60 {
-            let (byte, bit) = (random.below(len), random.below(8) as u8);
+            let byte = random.below(len);
+            let bit = random.below(8) as u8;
             let copy = disk.after(&LossPlan::kill());
             copy.flip_bit(&path, byte, bit).unwrap();
             let Ok((_sim, dir)) = open(copy) else {

@@ -63,7 +63,9 @@ impl Follower {
 
     /// The offsets and epochs of the batches that a reader gets if it skips the ranges that are marked as damaged.
     fn read(&self, max_bytes: usize) -> Vec<(i64, i32)> {
-        let (mut from, mut seen, upper) = (0, Vec::new(), self.log.offsets().log_end);
+        let mut from = 0;
+        let mut seen = Vec::new();
+        let upper = self.log.offsets().log_end;
         let options = ReadOptions { max_bytes, min_one_batch: true, upper };
         while from < upper {
             let Ok(slices) = self.log.read_blocking(from, &options) else {
@@ -82,7 +84,8 @@ impl Follower {
 
     /// Asserts that each `expected` batch is either read or marked as damaged, and that no other batch is read.
     fn assert_has(&self, expected: &[(i64, i32)], max_bytes: usize, case: &str) {
-        let (seen, damage) = (self.read(max_bytes), self.log.damage());
+        let seen = self.read(max_bytes);
+        let damage = self.log.damage();
         let is_marked = |offset| damage.iter().any(|one| one.offsets.contains(&offset));
         let wanted = expected.iter().filter(|one| seen.contains(one) || !is_marked(one.0));
         assert_eq!(seen, wanted.copied().collect::<Vec<_>>(), "{case}");

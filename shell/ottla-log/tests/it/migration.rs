@@ -48,7 +48,8 @@ fn kafkas_disk(ending: &str) -> SimDisk {
 fn copy(from: &Path, disk: &SimDisk, to: &Path) {
     disk.create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        let from = entry.path();
+        let to = to.join(entry.file_name());
         match from.is_dir() {
             true => copy(&from, disk, &to),
             false => disk.replace_file(&to, &std::fs::read(from).unwrap()).unwrap(),
@@ -76,7 +77,8 @@ pub(crate) fn export(disk: &SimDisk, options: Vec<DataDirOptions>) -> Result<usi
 pub(crate) fn state(logs: &[Log]) -> States {
     let each = logs.iter().map(|log| {
         let offsets = log.offsets();
-        let (mut from, mut bytes) = (offsets.local_log_start_offset.get(), Vec::new());
+        let mut from = offsets.local_log_start_offset.get();
+        let mut bytes = Vec::new();
         let all = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: offsets.log_end };
         while let Some(slices) =
             Some(log.read_blocking(from, &all).unwrap()).filter(|read| read.bytes > 0)
@@ -210,8 +212,8 @@ fn a_failed_call_costs_only_one_adoption_or_export() {
                 assert!(call > 300);
                 break;
             }
-            let (disk, case) =
-                (disk.after(&LossPlan::kill()), format!("call {call}, export: {exports}"));
+            let disk = disk.after(&LossPlan::kill());
+            let case = format!("call {call}, export: {exports}");
             export(&disk, options()).expect(&case);
             assert!(!disk.try_exists(Path::new(FENCE)).unwrap(), "{case}");
             assert_same(&found(&disk).expect(&case), &expected, &case);
@@ -286,17 +288,20 @@ fn a_checkpoint_that_kafka_has_made_stale_is_refused() {
 
 #[test]
 fn a_directory_from_before_kafka_3_7_goes_back_without_an_id() {
-    let (disk, path) = (kafkas_disk("killed"), Path::new("/data/meta.properties"));
+    let disk = kafkas_disk("killed");
+    let path = Path::new("/data/meta.properties");
     let text = |disk: &SimDisk| String::from_utf8(read(disk, path)).unwrap();
     let id = |disk: &SimDisk| {
         text(disk).lines().find(|line| line.starts_with("directory.id")).map(str::to_owned)
     };
     disk.replace_file(path, text(&disk).replace("directory.id", "#").as_bytes()).unwrap();
     drop(open(&disk).unwrap());
-    let (added, disk) = (id(&disk).unwrap(), disk.after(&LossPlan::kill()));
+    let added = id(&disk).unwrap();
+    let disk = disk.after(&LossPlan::kill());
     export(&disk, options()).unwrap();
     assert_eq!(id(&disk), None);
-    let (sim, disk) = (Sim::new(2), disk.after(&LossPlan::kill()));
+    let sim = Sim::new(2);
+    let disk = disk.after(&LossPlan::kill());
     DataDirs::open(&sim.node_on("n", disk.clone()), options(), true).unwrap();
     assert_eq!(id(&disk), Some(added));
 }

@@ -64,7 +64,8 @@ impl Node {
         let options = options().into_iter().map(change).collect();
         // Use a new seed, so that this run does not pick the random folder name of a log that an earlier run has set aside.
         let seed = disk.read_dir(Path::new("/a")).map_or(1, |entries| entries.len() as u64);
-        let (sim, disk) = (Sim::new(seed), disk.clone());
+        let sim = Sim::new(seed);
+        let disk = disk.clone();
         let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false).unwrap();
         Node { sim, disk, dirs }
     }
@@ -167,7 +168,8 @@ fn a_start_serves_the_segments_that_are_left() {
             assert_eq!(found, (all_but(21, lost), lost.to_vec(), true), "{case}, effect {effects}");
         }
         for end in 21..24 {
-            let (log, offsets) = (node.log(), node.log().offsets());
+            let log = node.log();
+            let offsets = node.log().offsets();
             assert_eq!(
                 (numbers(&log), node.lost(), offsets.log_end),
                 (all_but(end, lost), lost.to_vec(), end.into()),
@@ -409,7 +411,8 @@ fn the_cleaner_passes_damage_in_deleted_records() {
 #[test]
 fn a_start_leaves_the_folder_of_a_newer_log_alone() {
     let node = Node::start(&SimDisk::new(1));
-    let (dir, of) = (node.dirs.main(), id("t", 1, 0));
+    let dir = node.dirs.main();
+    let of = id("t", 1, 0);
     let log = dir.create_partition(&of, compacted()).unwrap();
     for _ in 0..10 {
         let appended = log
@@ -475,7 +478,8 @@ fn segments_after_the_log_end_are_set_aside() {
 #[test]
 fn the_cleaner_may_join_the_segments_around_a_gap() {
     let node = Node::start(&SimDisk::new(1));
-    let (dir, of) = (node.dirs.main(), id("t", 1, 0));
+    let dir = node.dirs.main();
+    let of = id("t", 1, 0);
     let log = dir.create_partition(&of, compacted()).unwrap();
     for number in 0..20 {
         let record = keyed(BatchOptions::default(), &[(number, Some(&[number; 300]))]);
@@ -555,8 +559,10 @@ fn no_move_hides_a_loss() {
 /// lost, and a new log in `/a` has accepted records since.
 #[test]
 fn a_disk_that_returns_deletes_no_newer_log() {
-    let (node, of) = (Node::start(&SimDisk::new(1)), id("t", 1, 0));
-    let (a, b) = (node.dirs.main(), node.dirs.iter().nth(1).unwrap());
+    let node = Node::start(&SimDisk::new(1));
+    let of = id("t", 1, 0);
+    let a = node.dirs.main();
+    let b = node.dirs.iter().nth(1).unwrap();
     let first = a.create_partition(&of, config()).unwrap();
     let moved = node.dirs.begin_copy(&first, b.directory_id()).unwrap();
     moved.become_replica(&first).unwrap();

@@ -91,7 +91,8 @@ impl World {
             retention_ms: -1,
             ..LogConfig::default()
         };
-        let (log, sim) = (Vec::new(), Sim::new(seed));
+        let log = Vec::new();
+        let sim = Sim::new(seed);
         let mut world =
             World { sim, dir: None, options, config, log, local_log_start: 0, log_end: 0 };
         world.open();
@@ -99,7 +100,8 @@ impl World {
     }
 
     fn open(&mut self) {
-        let (env, options) = (self.sim.node("n"), self.options.clone());
+        let env = self.sim.node("n");
+        let options = self.options.clone();
         self.dir = Some(self.sim.block_on(async move { DataDir::open(env, options) }).unwrap().0);
         let config = self.config.clone();
         self.dir.as_ref().unwrap().create_partition(&id("t", 1, 0), config).unwrap();
@@ -125,7 +127,8 @@ impl World {
             self.log.push(Known { offset, timestamp: *timestamp, value, batch: base });
         }
         let records = builder.build();
-        let (dir, partition) = (self.dir.clone().unwrap(), self.partition());
+        let dir = self.dir.clone().unwrap();
+        let partition = self.partition();
         let appended = self.sim.block_on(async {
             loop {
                 let options = AppendOptions::client(0, 1_000_000);

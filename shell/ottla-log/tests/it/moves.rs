@@ -58,7 +58,8 @@ fn of() -> TopicIdPartition {
 async fn copy(dirs: &Dirs, from: &Log, to: &Log, batches: usize) {
     let replica = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
     for _ in 0..batches {
-        let (next, upper) = (to.offsets().log_end, from.offsets().log_end);
+        let next = to.offsets().log_end;
+        let upper = from.offsets().log_end;
         if next == upper {
             break;
         }

@@ -62,7 +62,8 @@ impl Written {
 /// Goal: at 45 MB/s, the flusher keeps up and writes less than 1 MB between two appends.
 #[test]
 fn a_flush_is_spread_over_time() {
-    let (at, mut most) = (written(), 0);
+    let at = written();
+    let mut most = 0;
     for _ in 0..1200 {
         let before = at.file_bytes();
         at.sim.advance(Duration::from_millis(1));
@@ -126,7 +127,8 @@ fn a_recovery_cuts_off_zeroes_after_the_last_batch() {
         let at = written();
         at.append(bytes);
         at.sim.advance(Duration::from_secs(12));
-        let (expected, size) = (values(&at.log), at.file_bytes());
+        let expected = values(&at.log);
+        let size = at.file_bytes();
         at.sim.block_on(at.dir.abandon());
         let file = at.env.disk().open(Path::new(SEGMENT), &OpenOptions::read_write()).unwrap();
         file.set_len(size.next_multiple_of(4096)).unwrap();

@@ -53,7 +53,8 @@ fn plain() -> LogConfig {
 }
 
 fn open(sim: &Sim, options: &[DataDirOptions], config: &LogConfig) -> (DataDirs<SimEnv>, Log) {
-    let (env, of) = (sim.node("n"), id("t", 1, 0));
+    let env = sim.node("n");
+    let of = id("t", 1, 0);
     let dirs = sim.block_on(async { DataDirs::open(&env, options.to_vec(), false) }).unwrap();
     let log = dirs.partition(of.topic_id, 0);
     let log = log.unwrap_or_else(|| dirs.create_partition(&of, config.clone()).unwrap());
@@ -78,9 +79,11 @@ impl Replica {
             cluster_id: Some("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
             ..small(Path::new(folder))
         };
-        let (sim, options) = (Sim::new(seed), vec![of("/a"), of("/b")]);
+        let sim = Sim::new(seed);
+        let options = vec![of("/a"), of("/b")];
         let (dirs, log) = open(&sim, &options, &config);
-        let (history, vague) = (Vec::new(), BTreeSet::new());
+        let history = Vec::new();
+        let vague = BTreeSet::new();
         Replica { sim, options, config, dirs, log, history, has_holes: false, vague }
     }
 
@@ -197,7 +200,8 @@ impl Replica {
     fn relocate(&mut self) {
         // Write a record first, because a copy cannot learn of skipped offsets at the end of the log.
         self.write(0, 0, 0, true);
-        let (log, offsets) = (self.log.clone(), self.log.offsets());
+        let log = self.log.clone();
+        let offsets = self.log.offsets();
         let other = self.dirs.iter().find(|dir| dir.directory_id() != log.directory_id()).unwrap();
         let copy = self.dirs.begin_copy(&log, other.directory_id()).unwrap();
         copy.set_replicated(true).unwrap();
@@ -221,8 +225,9 @@ impl Replica {
     /// The records that a `read_committed` consumer gets from the log.
     fn shown(&self) -> Vec<Shown> {
         let view = self.log.begin_read();
-        let (mut from, upper, mut shown) =
-            (view.offsets.local_log_start_offset.get(), view.offsets.last_stable, vec![]);
+        let mut from = view.offsets.local_log_start_offset.get();
+        let upper = view.offsets.last_stable;
+        let mut shown = vec![];
         loop {
             let options = ReadOptions { max_bytes: 700, min_one_batch: true, upper };
             let read = self.log.read_blocking(from, &options).unwrap();
@@ -244,7 +249,8 @@ impl Replica {
     /// The committed records of the history.
     fn committed(&self) -> Vec<Shown> {
         let offsets = self.log.offsets();
-        let (mut commits, mut found) = (BTreeMap::new(), Vec::new());
+        let mut commits = BTreeMap::new();
+        let mut found = Vec::new();
         for batch in self.history.iter().rev() {
             let header = header(batch);
             if let Some(marker) = end_marker(&header, batch).unwrap() {
@@ -261,7 +267,8 @@ impl Replica {
     }
 
     fn check(&self, at: &str) {
-        let (live, offsets) = (self.live(), self.log.offsets());
+        let live = self.live();
+        let offsets = self.log.offsets();
         let unstable = live.first_unstable_offset().unwrap_or(i64::MAX);
         let last_stable =
             unstable.max(offsets.local_log_start_offset.get()).min(offsets.high_watermark);
@@ -297,7 +304,8 @@ impl Replica {
     }
 
     fn step(&mut self, random: &mut Random) {
-        let (offsets, producer_id) = (self.log.offsets(), random.below(4).cast_signed());
+        let offsets = self.log.offsets();
+        let producer_id = random.below(4).cast_signed();
         let is_open =
             self.live().get(producer_id).is_some_and(|one| one.transaction_start.is_some());
         let choice = random.below(100);
@@ -453,7 +461,8 @@ fn a_read_is_not_confirmed_after_a_change() {
     replica.write(2, 0, 0, true);
     replica.end(2, false, false);
     replica.fill();
-    let (log, view) = (replica.log.clone(), replica.log.begin_read());
+    let log = replica.log.clone();
+    let view = replica.log.begin_read();
     replica.write(0, 0, 0, true);
     assert_eq!(log.confirm(&view, 0..2, true).unwrap().map(|aborted| aborted.len()), Some(1));
     replica.clean();

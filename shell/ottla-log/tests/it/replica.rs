@@ -68,7 +68,8 @@ fn a_followers_log_equals_its_leaders() {
         let leaders = open(&env, &path.join("leader"));
         let leader = partition(&leaders);
         leader.set_replicated(true).unwrap();
-        let (mut sequence, mut limit) = (0, 1);
+        let mut sequence = 0;
+        let mut limit = 1;
         for epoch in [3, 4, 8] {
             leader.lead(epoch).unwrap();
             let followers = open(&env, &path.join("follower"));
@@ -296,7 +297,8 @@ fn a_log_may_become_replicated_and_back() {
         dir.abandon().await;
         let dir = open(&env, &path);
         let offsets = partition(&dir).offsets();
-        let (high_watermark, log_end) = (offsets.high_watermark, offsets.log_end);
+        let high_watermark = offsets.high_watermark;
+        let log_end = offsets.log_end;
         assert_eq!(
             (high_watermark, log_end),
             (3, 4),
@@ -314,7 +316,8 @@ fn a_truncation_tolerates_damage() {
         // Byte 100 of a batch is in its record, 6 and 7 in its base offset, and 11 in its length.
         let in_last = [100, 6, 7, 11].map(|at| ("last", at));
         for (damaged, at) in [("first", 100), ("both", 11)].into_iter().chain(in_last) {
-            let (path, wanted) = (path.join(format!("{damaged}-{at}")), 39);
+            let path = path.join(format!("{damaged}-{at}"));
+            let wanted = 39;
             let dir = open(&env, &path);
             let log = partition(&dir);
             log.lead(1).unwrap();

@@ -81,10 +81,12 @@ fn check_records(seen: &[Vec<u8>], answers: &[(u32, Answer)]) {
 /// Fills a disk of `capacity` KiB and checks its content after a crash. Then makes room and continues.
 fn fill(capacity: u64, flush: FlushMode) {
     let sim = Sim::new(capacity);
-    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let env = sim.node("n");
+    let disk = sim.disk("n");
     let options = DataDirOptions { flush, ..small(Path::new("/data")) };
     let (dir, _) = {
-        let (env, options) = (env.clone(), options.clone());
+        let env = env.clone();
+        let options = options.clone();
         sim.block_on(async move { DataDir::open(env, options) }).unwrap()
     };
     let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
@@ -162,10 +164,12 @@ fn any_step_may_be_repeated() {
 fn live_through(fault: DiskFault) -> u64 {
     let text = format!("{fault:?}");
     let sim = Sim::new(3);
-    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let env = sim.node("n");
+    let disk = sim.disk("n");
     let options = small(Path::new("/data"));
     let (dir, _) = {
-        let (env, options) = (env.clone(), options.clone());
+        let env = env.clone();
+        let options = options.clone();
         sim.block_on(async move { DataDir::open(env, options) }).unwrap()
     };
     let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
@@ -216,7 +220,8 @@ fn live_through(fault: DiskFault) -> u64 {
 fn clients_do_not_wait_for_the_next_flush_after_an_error() {
     for times in (10..100).step_by(3) {
         let sim = Sim::new(times);
-        let (env, disk) = (sim.node("n"), sim.disk("n"));
+        let env = sim.node("n");
+        let disk = sim.disk("n");
         let options = DataDirOptions { flush_age_ms: 600_000, ..small(Path::new("/data")) };
         let (dir, _) = DataDir::open(env.clone(), options).unwrap();
         let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
@@ -238,7 +243,8 @@ fn clients_do_not_wait_for_the_next_flush_after_an_error() {
 #[test]
 fn a_failed_sync_is_final_without_a_flush_of_each_write() {
     let sim = Sim::new(1);
-    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let env = sim.node("n");
+    let disk = sim.disk("n");
     let options = DataDirOptions { flush: FlushMode::None, ..small(Path::new("/data")) };
     let (dir, _) = DataDir::open(env, options).unwrap();
     let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
@@ -257,7 +263,8 @@ fn a_failed_sync_is_final_without_a_flush_of_each_write() {
 #[test]
 fn a_failed_sync_of_a_segment_prevents_the_checkpoint() {
     let sim = Sim::new(1);
-    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let env = sim.node("n");
+    let disk = sim.disk("n");
     let options = small(Path::new("/data"));
     let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
     let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
@@ -277,7 +284,8 @@ fn a_failed_sync_of_a_segment_prevents_the_checkpoint() {
 fn a_retried_write_of_the_log_has_the_same_group() {
     for earlier in 0..12 {
         let sim = Sim::new(3);
-        let (env, disk) = (sim.node("n"), sim.disk("n"));
+        let env = sim.node("n");
+        let disk = sim.disk("n");
         let options =
             DataDirOptions { direct_append_bytes_min: Some(1), ..small(Path::new("/data")) };
         let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
@@ -309,7 +317,8 @@ fn a_retried_write_of_the_log_has_the_same_group() {
 #[test]
 fn a_checkpoint_before_a_retried_write_loses_no_later_records() {
     let sim = Sim::new(3);
-    let (env, disk) = (sim.node("n"), sim.disk("n"));
+    let env = sim.node("n");
+    let disk = sim.disk("n");
     let options = DataDirOptions {
         flush: FlushMode::None,
         direct_append_bytes_min: Some(1),
@@ -343,9 +352,11 @@ fn a_checkpoint_before_a_retried_write_loses_no_later_records() {
 fn a_partly_made_folder_goes_with_its_log() {
     for is_set_aside in [false, true] {
         let sim = Sim::new(3);
-        let (env, disk) = (sim.node("n"), sim.disk("n"));
+        let env = sim.node("n");
+        let disk = sim.disk("n");
         let (dir, _) = DataDir::open(env.clone(), small(Path::new("/data"))).unwrap();
-        let (id, folder) = (id("t", 1, 0), Path::new("/data/t-0"));
+        let id = id("t", 1, 0);
+        let folder = Path::new("/data/t-0");
         let partition = dir.create_partition(&id, config()).unwrap();
         let fault = DiskFault::new(Errno::NoSpace).on(&[Call::Write]);
         disk.plan(fault.at("t-0/partition.metadata").times(1_000_000));
@@ -378,7 +389,8 @@ impl SmallDisk {
 
     fn new() -> SmallDisk {
         let sim = Sim::new(5);
-        let (env, disk) = (sim.node("n"), sim.disk("n"));
+        let env = sim.node("n");
+        let disk = sim.disk("n");
         disk.set_capacity(SmallDisk::BYTES);
         let opened = DataDir::open(env.clone(), small(Path::new("/data")));
         SmallDisk { sim, env, disk, dir: opened.unwrap().0 }
@@ -409,7 +421,9 @@ impl SmallDisk {
 fn clients_leave_room_for_the_node() {
     let small = SmallDisk::new();
     let create = |topic| small.dir.create_partition(&id(topic, 1, 0), config()).unwrap();
-    let (first, second, groups) = (create("first"), create("second"), create("__groups"));
+    let first = create("first");
+    let second = create("second");
+    let groups = create("__groups");
     assert_eq!(small.fill(&first, 1500).last(), Some(&(1499, Answer::Acknowledged)));
     let answers = small.fill(&second, 9000);
     assert_eq!(answers.last().unwrap().1, Answer::Rejected);

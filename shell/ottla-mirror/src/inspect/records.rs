@@ -127,7 +127,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         let Some(state) = &self.state else { return self.positions().await };
         let mut notes = StateTable::new(state, NOTES);
         notes.catch_up(&context.target).await.map_err(Target)?;
-        let (mut least, mut moved_at) = (i64::MAX, context.now());
+        let mut least = i64::MAX;
+        let mut moved_at = context.now();
         loop {
             let book = self.positions().await?;
             let lag = |route: &Arc<CopyRoute>| {

@@ -24,7 +24,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         pairs: &[(&Topic, Topic)],
     ) -> MirrorResult {
         use AclOperation::{Alter, Read, Write};
-        let (context, name) = (self.context, self.context.name());
+        let context = self.context;
+        let name = self.context.name();
         let sources = missing.iter().chain(pairs.iter().map(|(source, _)| source));
         let originals = Vec::from_iter(sources.map(|one| one.name.clone()));
         let copies = originals.iter().map(|name| context.options.target_name(name)).collect();
@@ -103,8 +104,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         }
         if !settings.is_empty() {
             let set = |(key, value): &(String, String)| ConfigChange::Set(key.into(), value.into());
-            let (changes, resource) =
-                (Vec::from_iter(settings.iter().map(set)), Resource::Group(group.name.clone()));
+            let changes = Vec::from_iter(settings.iter().map(set));
+            let resource = Resource::Group(group.name.clone());
             Admin::new(target.clone())
                 .alter_configs(&resource, &changes, true)
                 .await

@@ -27,7 +27,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         let names =
             Vec::from_iter(sources.iter().map(|one| context.options.target_name(&one.name)));
         let target = context.target.metadata(Some(&names)).await.map_err(Target)?;
-        let (mut pairs, mut missing) = (Vec::new(), Vec::new());
+        let mut pairs = Vec::new();
+        let mut missing = Vec::new();
         for (source, name) in sources.iter().zip(&names) {
             let found = find(&target, name).map_err(Target);
             match self.checked(("topic", &source.name), found)? {
@@ -58,12 +59,13 @@ impl<E: Env> MirrorInspection<'_, E> {
             self.existing_topics(&pairs, &book).await?;
             self.copy_rights(&missing, &pairs).await?;
         }
-        let (reviews, mut changed) =
-            (settings::review(context, &pairs, (notes, &book)).await?, Vec::new());
+        let reviews = settings::review(context, &pairs, (notes, &book)).await?;
+        let mut changed = Vec::new();
         for ((source, copy), review) in pairs.iter().zip(reviews) {
             let thing = ("topic", source.name.as_str());
             let Some(review) = self.checked(thing, review)? else { continue };
-            let (changes, losses) = (review.verdict.changes, review.verdict.losses);
+            let changes = review.verdict.changes;
+            let losses = review.verdict.losses;
             if !changes.is_empty() {
                 changed.push(copy.name.clone());
                 let verb = if self.verifies { "its copy lacks" } else { "sets" };
@@ -82,7 +84,8 @@ impl<E: Env> MirrorInspection<'_, E> {
 
     /// Lists the topics that are not copied, and returns the others.
     async fn choose<'v>(&mut self, view: &'v SourceView) -> MirrorResult<Vec<&'v Topic>> {
-        let (context, options) = (self.context, &self.context.options);
+        let context = self.context;
+        let options = &self.context.options;
         for (name, error) in &view.hidden {
             self.add(Fault, ("topic", name), Source(error.clone()));
         }
@@ -102,7 +105,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         let mut upstream = UpstreamNotes::default();
         upstream.refresh(&context.source, &view.state_topics).await.map_err(Source)?;
         let target = context.target.metadata(None).await.map_err(Target)?;
-        let (ids, mut chosen) = (TargetTopicIds::new(&target), Vec::new());
+        let ids = TargetTopicIds::new(&target);
+        let mut chosen = Vec::new();
         for topic in &view.topics {
             match ids.original(topic, &upstream.origins(topic), &options.target_name(&topic.name)) {
                 Some(original) => {
@@ -129,9 +133,10 @@ impl<E: Env> MirrorInspection<'_, E> {
     }
 
     async fn new_topics(&mut self, sources: &[&Topic]) -> MirrorResult {
-        let (context, logs) =
-            (self.context, logs(&self.context.source, sources).await.map_err(Source)?);
-        let (mut drafted, mut new) = (Vec::new(), Vec::new());
+        let context = self.context;
+        let logs = logs(&self.context.source, sources).await.map_err(Source)?;
+        let mut drafted = Vec::new();
+        let mut new = Vec::new();
         for (source, draft) in sources.iter().zip(topics::draft(context, sources).await?) {
             if let Some(draft) = self.checked(("topic", &source.name), draft.map_err(Source))? {
                 drafted.push((*source, draft.left_out));
@@ -183,7 +188,8 @@ impl<E: Env> MirrorInspection<'_, E> {
         let both = Vec::from_iter(sources.iter().copied().zip(copies.iter().copied()));
         for ((source, copy), sides) in pairs.iter().zip(describe_pairs(self.context, &both).await?)
         {
-            let (thing, mut count) = (("topic", source.name.as_str()), 0);
+            let thing = ("topic", source.name.as_str());
+            let mut count = 0;
             let has_others = !book.has_topic(&copy.name)
                 && partitions(copy).any(|one| !in_target[&one].is_empty());
             let routes = CopyRoute::all(source, copy, usize::MAX);
@@ -199,7 +205,8 @@ impl<E: Env> MirrorInspection<'_, E> {
                 if let Some((verdict, detail)) = self.checked(thing, missing)?.flatten() {
                     self.add(verdict, thing, detail);
                 }
-                let (log, position) = (&originals[&route.source], book.position(&route));
+                let log = &originals[&route.source];
+                let position = book.position(&route);
                 count += log.end.saturating_sub(position.max(log.start)).max(0).unsigned_abs();
                 if (0..log.start).contains(&position) {
                     let lost =

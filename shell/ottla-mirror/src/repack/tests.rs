@@ -11,7 +11,8 @@ fn batch(options: BatchOptions, offsets: &[i64], size: usize) -> Bytes {
     for offset in offsets {
         let headers = [(&b"h"[..], None), (&b"h"[..], Some(&b"\xff"[..]))];
         let key = offset.to_string();
-        let (key, value) = (Some(key.as_bytes()), vec![7; size]);
+        let key = Some(key.as_bytes());
+        let value = vec![7; size];
         builder.push_at(*offset, 1000 + offset, key, Some(&value), headers.into_iter());
     }
     builder.build()

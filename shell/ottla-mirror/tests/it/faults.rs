@@ -98,7 +98,8 @@ fn the_lag_and_the_losses_are_known_while_the_target_is_gone() {
     run(2, 1, async |sim, source, target| {
         source.create("t", 1, &[]).await;
         source.write("t", 0..10).await;
-        let (env, partition) = (&source.env, TopicPartition::new("t", 0));
+        let env = &source.env;
+        let partition = TopicPartition::new("t", 0);
         let running = mirror(&sim.node("m"), (source, target), all_topics());
         until(env, &running, |all| all.records == 10).await;
         sim.kill("t0");
@@ -208,7 +209,8 @@ fn a_large_batch_is_committed_in_parts_and_a_kill_between_them_repeats_nothing()
             linger: Duration::from_secs(1),
             ..Default::default()
         };
-        let (producer, mut last) = (Producer::new(source.client(), options).unwrap(), None);
+        let producer = Producer::new(source.client(), options).unwrap();
+        let mut last = None;
         for number in 0..300 {
             last = Some(producer.send(record("t", number)).await.unwrap());
         }
@@ -234,7 +236,8 @@ fn another_node_takes_over_when_the_owner_fails_or_stops() {
         source.write("t", 0..10).await;
         let first = of_node(1, "t");
         until(env, &first, |all| all.records == 10).await;
-        let (second, rival) = (of_node(2, "t"), of_node(3, "other"));
+        let second = of_node(2, "t");
+        let rival = of_node(3, "other");
         source.write("t", 10..20).await;
         sim.sleep(Duration::from_secs(40)).await;
         let states = [&first, &second, &rival].map(|one| one.progress().summary(env.now()));

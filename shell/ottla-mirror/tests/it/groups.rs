@@ -152,7 +152,8 @@ fn an_offset_keeps_its_metadata_and_a_named_group_must_exist() {
 #[test]
 fn a_queue_goes_on_at_its_first_open_job_with_its_settings() {
     run(6, 1, async |sim, source, target| {
-        let (name, group) = ("workers".into(), || Resource::Group("workers".into()));
+        let name = "workers".into();
+        let group = || Resource::Group("workers".into());
         source.write("t", 0..10).await;
         catch_up((source, target), all_topics()).await;
         source.write("t", 10..20).await;

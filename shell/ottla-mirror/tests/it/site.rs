@@ -33,8 +33,8 @@ pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&Sim, &Sit
     let sim = Sim::new(seed);
     sim.set_limits(Duration::from_secs(3600), u64::MAX / 2);
     sim.block_on(async {
-        let (source, target) =
-            (Site::start(&sim, "s", nodes).await, Site::start(&sim, "t", nodes).await);
+        let source = Site::start(&sim, "s", nodes).await;
+        let target = Site::start(&sim, "t", nodes).await;
         scenario(&sim, &source, &target).await;
     });
 }
@@ -236,7 +236,8 @@ impl<'a> Site<'a> {
             reset: Some(OffsetSpec::Earliest),
             ..Default::default()
         };
-        let (mut consumer, mut all) = (Consumer::new(self.client(), options), Vec::new());
+        let mut consumer = Consumer::new(self.client(), options);
+        let mut all = Vec::new();
         consumer.assign(partitions.clone());
         while partitions.iter().any(|at| consumer.position(at).unwrap_or(0) < ends[at].offset) {
             all.extend(consumer.poll(Duration::from_millis(100)).await.unwrap());

@@ -91,7 +91,8 @@ fn removed_records_are_no_difference_but_a_changed_key_and_a_late_group_are() {
 #[test]
 fn a_record_in_an_added_partition_and_a_group_that_is_ahead_are_differences() {
     run(4, 1, async |_, source, target| {
-        let (name, first) = ("g".into(), TopicPartition::new("t", 0));
+        let name = "g".into();
+        let first = TopicPartition::new("t", 0);
         source.write("t", 0..10).await;
         source.admin().set_group_offsets(&name, &[(first.clone(), 3)].into()).await.unwrap();
         target.create("t", 3, &[]).await;

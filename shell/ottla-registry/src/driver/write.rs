@@ -39,7 +39,9 @@ impl SchemaRegistry {
         decide: impl Fn(&Registry) -> Result<RegistryChange<T>, RegistryError>,
     ) -> Result<(T, bool), RegistryError> {
         let deadline = self.topic.now() + WRITE_TIME_LIMIT;
-        let (mut turn, mut is_checked, mut is_slow) = (None, false, false);
+        let mut turn = None;
+        let mut is_checked = false;
+        let mut is_slow = false;
         loop {
             self.catch_up().await?;
             let known = self.state().ok_or_else(|| super::unavailable(&Error::Closed))?;
@@ -85,7 +87,8 @@ impl SchemaRegistry {
     pub async fn other_registries(&self) -> Result<Vec<String>, RegistryError> {
         let deadline = self.topic.now() + WRITE_TIME_LIMIT;
         let hosts = self.insist(deadline, || self.topic.other_registries()).await?;
-        let (group, are_there) = (self.options.group.as_str(), !hosts.is_empty());
+        let group = self.options.group.as_str();
+        let are_there = !hosts.is_empty();
         match (self.has_seen_others.swap(are_there, Ordering::Relaxed), are_there) {
             (false, true) => {
                 tracing::warn!(
@@ -120,8 +123,8 @@ impl SchemaRegistry {
         if !std::mem::replace(is_checked, true) {
             self.check_writable(deadline).await?;
         }
-        let (topic, batch) =
-            (&self.options.topic, fence::batch_for(offset, records, self.topic.wall_ms()));
+        let topic = &self.options.topic;
+        let batch = fence::batch_for(offset, records, self.topic.wall_ms());
         let holder = loop {
             match self.append(offset, &batch, records).await {
                 Ok(holder) => break holder,
@@ -173,7 +176,8 @@ impl SchemaRegistry {
     }
 
     async fn check_writable(&self, deadline: MonoTime) -> Result<(), RegistryError> {
-        let (topic, group) = (&self.options.topic, &self.options.group);
+        let topic = &self.options.topic;
+        let group = &self.options.group;
         if let Some(host) = self.other_registries().await?.first() {
             return Err(RegistryCode::NotPermitted.because(format!(
                 "Another schema registry writes topic {topic}: its group {group} has a member at \

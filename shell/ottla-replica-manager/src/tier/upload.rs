@@ -211,7 +211,8 @@ impl<E: Env> ObjectSource<'_, E> {
     /// The next chunk, or after the last chunk the object's index.
     async fn next_piece(&mut self) -> Result<Bytes, TierFault> {
         let Some(mut builder) = self.builder.take() else { return Ok(Bytes::new()) };
-        let (facts, Range { start, end }) = (self.facts, self.object.offsets.clone());
+        let facts = self.facts;
+        let Range { start, end } = self.object.offsets.clone();
         if let Some((chunk, _)) = read_chunk(self.env, self.log, facts, builder.rest()).await? {
             builder.add(&chunk).map_err(TierFault::Failed)?;
             self.builder = Some(builder);

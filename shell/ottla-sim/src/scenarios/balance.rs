@@ -65,7 +65,9 @@ pub fn run(seed: u64, flush: Flush) -> ScenarioReport {
     if let Err(text) = sim.block_on(run.run_all()) {
         run.report.violations.push(Violation { promise: "balance", text });
     }
-    let (took_ms, steps, trace_hash) = (sim.now().as_millis(), sim.steps(), sim.trace_hash());
+    let took_ms = sim.now().as_millis();
+    let steps = sim.steps();
+    let trace_hash = sim.trace_hash();
     ScenarioReport { took_ms, steps, trace_hash, ..run.report }
 }
 
@@ -84,8 +86,8 @@ impl BalanceRun<'_> {
         self.sim.node(&name(FILLED)).disk().set_capacity(SMALL_BYTES);
         self.running.iter().for_each(|id| self.machines.start(*id));
         self.make_topics().await?;
-        let (client, random) =
-            (connect(self.sim, &self.machines), Random::new(self.random.next_u64()));
+        let client = connect(self.sim, &self.machines);
+        let random = Random::new(self.random.next_u64());
         let is_over = Cell::new(false);
         let events = async { self.make_events().await.inspect(|()| is_over.set(true)) };
         let (acknowledged, ()) =
@@ -258,7 +260,8 @@ impl BalanceRun<'_> {
         state: &str,
         is_reached: impl Fn(&Self, &TopicLayout, &BalanceReport) -> bool,
     ) -> Result<TopicLayout, String> {
-        let (began, mut last) = (self.sim.now(), None);
+        let began = self.sim.now();
+        let mut last = None;
         while self.sim.now().since(began) < WAIT_LIMIT {
             check_nodes(self.sim, &self.running).await?;
             let is_known = |layout: &TopicLayout, &(topic, count, _): &(&str, i32, i16)| {

@@ -269,8 +269,9 @@ impl GroupLifeRun {
 
     fn commit(&mut self) {
         let Some(at) = self.some_owner() else { return };
-        let (index, offset, topic_id) =
-            (self.members[at].owned()[0], self.next_offset, self.topic_id);
+        let index = self.members[at].owned()[0];
+        let offset = self.next_offset;
+        let topic_id = self.topic_id;
         self.next_offset += 1;
         let request = self.members[at].identity.commit_request(topic_id, index, offset);
         let token =
@@ -287,7 +288,8 @@ impl GroupLifeRun {
             require_stable: false,
             group,
         });
-        let (expected, topic_id) = (self.committed.clone(), self.topic_id);
+        let expected = self.committed.clone();
+        let topic_id = self.topic_id;
         let asked_ms = self.world.now.mono_ms;
         self.probes.push(Probe::Fetch { token, expected, topic_id, asked_ms });
     }
@@ -314,7 +316,8 @@ impl GroupLifeRun {
         match self.members[index].stage {
             MemberPhase::Nothing => {
                 let member = &self.members[index];
-                let (version, request) = (member.version, member.identity.join_request());
+                let version = member.version;
+                let request = member.identity.join_request();
                 let token = self.world.join(version, request);
                 self.members[index].stage = MemberPhase::Joining(token);
             }
@@ -368,7 +371,8 @@ impl GroupLifeRun {
         let member = &mut self.members[index];
         match code(answer.error_code) {
             ErrorCode::None => {
-                let (generation, owner) = (member.identity.generation, member.owner());
+                let generation = member.identity.generation;
+                let owner = member.owner();
                 member.stage = MemberPhase::Owning(answer.assignment.to_vec());
                 for partition in &answer.assignment {
                     let before = self.owners.insert((generation, *partition), owner.clone());

@@ -109,7 +109,8 @@ impl PowerCutRun<'_> {
     }
 
     fn begin_work(&mut self) -> Vec<Task> {
-        let (client, setup) = (&self.client, &self.setup);
+        let client = &self.client;
+        let setup = &self.setup;
         let mut workers = Vec::new();
         for index in 0..self.random.between(1, 4) as u32 {
             let random = Random::new(self.random.next_u64());

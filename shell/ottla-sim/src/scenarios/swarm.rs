@@ -165,7 +165,8 @@ pub fn run_with(seed: u64, nodes: usize, flush: Flush, focus: Focus) -> SwarmOut
     if run.store.is_some() && run.has_destroyed() {
         violations.retain(|violation| violation.promise != "contiguous");
     }
-    let (records, jobs) = (run.setup.recorder.counts(), run.setup.queue.lock().counts());
+    let records = run.setup.recorder.counts();
+    let jobs = run.setup.queue.lock().counts();
     let [acknowledged, observed, read_back] = [0, 1, 2].map(|at| records[at] + jobs[at]);
     let tiered = run.setup.tier.lock().counts;
     SwarmOutcome {

@@ -25,7 +25,8 @@ type Acknowledged = Arc<Mutex<BTreeMap<i64, String>>>;
 fn acknowledged_records_survive_power_cuts() {
     for seed in 0..8 {
         let sim = Sim::new(seed);
-        let (broker, client) = (sim.node(BROKER), sim.node(CLIENT));
+        let broker = sim.node(BROKER);
+        let client = sim.node(CLIENT);
         sim.block_on(run(&sim, seed, broker, client));
     }
 }
@@ -114,7 +115,8 @@ async fn consume(env: SimEnv, bootstrap: String) -> BTreeMap<i64, String> {
 #[test]
 fn an_idle_partition_does_not_delay_a_busy_one() {
     let sim = Sim::new(3);
-    let (broker, env) = (sim.node(BROKER), sim.node(CLIENT));
+    let broker = sim.node(BROKER);
+    let env = sim.node(CLIENT);
     sim.block_on(async {
         let bootstrap = address(&broker).to_string();
         let started = start(&sim, broker, layers(Flush::Wal, 2)).await;

@@ -64,7 +64,8 @@ async fn append(dir: &DataDir<SimEnv>, partition: &Arc<PartitionLog<SimEnv>>, by
 #[test]
 fn a_full_log_goes_on_once_its_files_can_be_removed() {
     let sim = Sim::new(1);
-    let (env, disk) = (sim.node(NODE), sim.disk(NODE));
+    let env = sim.node(NODE);
+    let disk = sim.disk(NODE);
     sim.block_on(async {
         let dir = open(env.clone());
         let partition = create(&dir, 0);
@@ -92,12 +93,15 @@ fn a_checkpoint_syncs_a_partition_that_is_deleted_meanwhile() {
 /// Returns the time until the checkpoint was written, and whether the deleted partition reappeared after the power cut.
 fn delete_and_cut(moment: Duration) -> (Duration, bool) {
     let sim = Sim::new(2);
-    let (env, disk) = (sim.node(NODE), sim.disk(NODE));
+    let env = sim.node(NODE);
+    let disk = sim.disk(NODE);
     let checkpoint = || disk.read_file(Path::new("/data/ottla.checkpoint"), 1 << 20).unwrap();
     sim.block_on(async {
         let dir = open(env);
-        let (doomed, other) = (create(&dir, 0), create(&dir, 1));
-        let (first, topic_id) = (checkpoint(), doomed.id().topic_id);
+        let doomed = create(&dir, 0);
+        let other = create(&dir, 1);
+        let first = checkpoint();
+        let topic_id = doomed.id().topic_id;
         append(&dir, &doomed, 100).await;
         append(&dir, &other, 17 << 10).await;
         let began = sim.now();
@@ -128,7 +132,8 @@ fn delete_and_cut(moment: Duration) -> (Duration, bool) {
 #[test]
 fn a_failed_read_in_a_truncation_forgets_no_producer() {
     let sim = Sim::new(3);
-    let (env, disk) = (sim.node(NODE), sim.disk(NODE));
+    let env = sim.node(NODE);
+    let disk = sim.disk(NODE);
     let send = |log: &Arc<PartitionLog<SimEnv>>, producer_id, base_sequence| {
         let options =
             BatchOptions { producer_id, producer_epoch: 0, base_sequence, ..Default::default() };

@@ -87,7 +87,8 @@ fn a_request_for_a_dead_controller_does_not_spin() {
         admin.describe_cluster().await.unwrap();
         sim.set_spin_limits(SpinLimits { steps_per_second: 1_000, calls_per_step: 10_000 });
         sim.panic_at(BROKER, "controller", 0);
-        let (env, topic) = (sim.node(CLIENT), NewTopic::new(TOPIC));
+        let env = sim.node(CLIENT);
+        let topic = NewTopic::new(TOPIC);
         // The first request triggers the panic, and the second finds the task dead.
         for admin in [admin, connect(&sim)] {
             let made = env.timeout(Duration::from_secs(1), admin.create_topic(&topic, false)).await;
@@ -182,7 +183,8 @@ fn no_call_waits_for_ever_for_a_broker_without_power() {
     let sim = Sim::new(4);
     sim.block_on(async {
         begin(&sim, sim.node(BROKER)).await;
-        let (env, broker) = (sim.node(CLIENT), address(&sim.node(BROKER)).to_string());
+        let env = sim.node(CLIENT);
+        let broker = address(&sim.node(BROKER)).to_string();
         let options = ClientOptions::new(&broker);
         let connection = Arc::new(Connection::open(&env, &broker, &options).await.unwrap());
         sim.power_cut(BROKER);

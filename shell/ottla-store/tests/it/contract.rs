@@ -46,8 +46,8 @@ async fn check_contract(store: &dyn Store) {
     }
 
     let parts = [Bytes::from(vec![1; UPLOAD_PART_BYTES_MIN]), Bytes::from("end")];
-    let (mut kept, mut dropped) =
-        (store.begin_upload("b/1").await.unwrap(), store.begin_upload("b/2").await.unwrap());
+    let mut kept = store.begin_upload("b/1").await.unwrap();
+    let mut dropped = store.begin_upload("b/2").await.unwrap();
     let calls = [
         kept.put_part(parts[0].clone()),
         kept.put_part(parts[1].clone()),
@@ -78,10 +78,8 @@ fn the_simulated_store_keeps_the_promises_and_can_lose_an_answer() {
 #[test]
 fn a_real_store_meets_the_contract() {
     let folder = std::env::temp_dir().join(format!("ottla store {}", std::process::id()));
-    let (own, named) = (
-        format!("file://{}", folder.display()).replace(' ', "%20"),
-        std::env::var("STORE_UNDER_TEST"),
-    );
+    let own = format!("file://{}", folder.display()).replace(' ', "%20");
+    let named = std::env::var("STORE_UNDER_TEST");
     let run = ottla_env::os::run(Some(1), async |env| {
         let store =
             ottla_store::open(&env, named.as_ref().unwrap_or(&own), &StoreVariables::of_process());

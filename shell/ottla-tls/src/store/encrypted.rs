@@ -28,7 +28,8 @@ pub(super) fn decrypt(
         return Err(DAMAGED);
     };
     let (parameters, scheme) = Oid::from_der(algorithm.content).map_err(|_| DAMAGED)?;
-    let (data, salted) = (encrypted.content, || SaltedPassword::new(password, parameters));
+    let data = encrypted.content;
+    let salted = || SaltedPassword::new(password, parameters);
     let key = match scheme.to_id_string().as_str() {
         "1.2.840.113549.1.5.13" => {
             let key = EncryptedPrivateKeyInfoRef::try_from(bytes).map_err(|_| UNKNOWN_SCHEME)?;

@@ -42,7 +42,9 @@ fn entries<'a>(mut fields: JksFields<'a>, store: &mut CertificateStore) -> Optio
     fields.number(4).filter(|version| *version == VERSION)?;
     let mut keys = Vec::new();
     for _ in 0..fields.number(4)? {
-        let (kind, _alias, _date) = (fields.number(4)?, fields.sized(2)?, fields.take(8)?);
+        let kind = fields.number(4)?;
+        let _alias = fields.sized(2)?;
+        let _date = fields.take(8)?;
         let certificates = match kind {
             KEY_ENTRY => {
                 keys.push(fields.sized(4)?);
@@ -90,8 +92,10 @@ impl<'a> JksFields<'a> {
         const FIRST_ARRAY: &[u8] = b"\x75\x72\x00\x02[B";
         const STRING: usize = 0x74;
         let start = self.0.windows(FIRST_ARRAY.len()).position(|bytes| bytes == FIRST_ARRAY)?;
-        let (_class, _parameters) = (self.take(start + FIRST_ARRAY.len() + 13)?, self.sized(4)?);
-        let (_same_class, _secret) = (self.take(6)?, self.sized(4)?);
+        let _class = self.take(start + FIRST_ARRAY.len() + 13)?;
+        let _parameters = self.sized(4)?;
+        let _same_class = self.take(6)?;
+        let _secret = self.sized(4)?;
         for _ in 0..2 {
             // Either a new string, or a reference to an earlier one.
             if self.number(1)? == STRING {

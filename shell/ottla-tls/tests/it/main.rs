@@ -63,7 +63,8 @@ async fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> (Strin
 #[tokio::test]
 async fn every_format_of_a_store_works_on_both_sides() {
     let inline = |name| String::from_utf8(file(name).unwrap()).unwrap().replace('\n', " ");
-    let (node, ca) = (inline("node.pem"), inline("ca.crt"));
+    let node = inline("node.pem");
+    let ca = inline("ca.crt");
     let (key, chain) = node.split_at(node.find("-----BEGIN CERT").unwrap());
     let text = |name: &str| match name {
         "ssl.keystore.key" => Some(key.to_owned()),
@@ -124,7 +125,8 @@ async fn pem_may_be_utf16() {
             Ok(format!("\u{feff}{text}").encode_utf16().flat_map(order).collect())
         };
         let both = TlsSettings::read(|key| value(NODE, key), wide).unwrap();
-        let (server, client) = (ServerTls::new(&both).unwrap(), ClientTls::new(&both).unwrap());
+        let server = ServerTls::new(&both).unwrap();
+        let client = ClientTls::new(&both).unwrap();
         assert_eq!(handshake(&server, &client, "localhost").await.1, "served");
     }
 }
@@ -173,7 +175,8 @@ async fn a_client_is_named_or_refused_with_advice() {
 
 #[tokio::test]
 async fn settings_decide_who_gets_in() {
-    let (ann, any_host) = ("keystore.location=ann.pem", "endpoint.identification.algorithm=");
+    let ann = "keystore.location=ann.pem";
+    let any_host = "endpoint.identification.algorithm=";
     for (server, client, host, on_server, on_client) in [
         ("client.auth=required", "", "localhost", "sent no certificate", "wants a certificate"),
         ("client.auth=requested", "", "localhost", "user ", "served"),
@@ -300,7 +303,8 @@ async fn a_session_decrypts_into_any_room() {
             stream.write_all(&sent[10..]).await.unwrap();
             stream.shutdown().await.unwrap();
         });
-        let (mut wire, mut received) = (Vec::new(), Vec::new());
+        let mut wire = Vec::new();
+        let mut received = Vec::new();
         near.read_to_end(&mut wire).await.unwrap();
         let mut wire = &wire[..];
         for room in rooms.into_iter().cycle() {

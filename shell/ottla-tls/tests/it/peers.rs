@@ -40,7 +40,8 @@ fn settings(own: &str, trusted: &str, more: &str) -> TlsSettings {
 }
 
 async fn is_served(server: &TlsSettings, client: &TlsSettings, host: &str) -> bool {
-    let (server, client) = (ServerTls::new(server).unwrap(), ClientTls::new(client).unwrap());
+    let server = ServerTls::new(server).unwrap();
+    let client = ClientTls::new(client).unwrap();
     handshake(&server, &client, host).await.1 == "served"
 }
 
@@ -85,7 +86,8 @@ async fn a_copied_certificate_is_refused() {
 
             let config = rustls::ServerConfig::builder_with_protocol_versions(&[version]);
             let config = config.with_no_client_auth().with_cert_resolver(shown.clone());
-            let (client, (near, far)) = (ClientTls::new(&judge).unwrap(), duplex(1 << 16));
+            let client = ClientTls::new(&judge).unwrap();
+            let (near, far) = duplex(1 << 16);
             let accepting = tokio_rustls::TlsAcceptor::from(Arc::new(config)).accept(near);
             let (_server, connected) =
                 tokio::join!(accepting, client.connect("k1.example.com", far));
@@ -95,7 +97,8 @@ async fn a_copied_certificate_is_refused() {
             roots.add(CertificateDer::from_pem_slice(&pem("ca256")).unwrap()).unwrap();
             let config = rustls::ClientConfig::builder_with_protocol_versions(&[version]);
             let config = config.with_root_certificates(roots).with_client_cert_resolver(shown);
-            let (server, (mut near, far)) = (ServerTls::new(&judge).unwrap(), duplex(1 << 16));
+            let server = ServerTls::new(&judge).unwrap();
+            let (mut near, far) = duplex(1 << 16);
             let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
             let connecting = connector.connect("k1.example.com".try_into().unwrap(), far);
             let (_client, is_accepted) = tokio::join!(connecting, async {
@@ -112,7 +115,8 @@ async fn of_several_keys_the_one_that_fits_is_shown() {
     for keys in
         ["expired-cn,cn", "cn,expired-cn", "for-clients,cn", "wildcard-cn,two-cns", "own-ca,cn"]
     {
-        let (server, client) = (settings(keys, "ca256", ""), settings("cn", "ca256", ""));
+        let server = settings(keys, "ca256", "");
+        let client = settings("cn", "ca256", "");
         assert!(is_served(&server, &client, "k1.example.com").await, "{keys}");
     }
     for trusted in ["old-ca", "ca256"] {

@@ -123,8 +123,10 @@ const COLUMNS: [&str; 7] =
     ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
 
 fn cells(acl: &AclBinding) -> [&str; 7] {
-    let (permission, operation) = (acl.permission.name(), acl.operation.name());
-    let (resource, pattern) = (acl.resource_type.name(), acl.pattern_type.name());
+    let permission = acl.permission.name();
+    let operation = acl.operation.name();
+    let resource = acl.resource_type.name();
+    let pattern = acl.pattern_type.name();
     [&acl.principal, permission, operation, resource, &acl.name, pattern, &acl.host]
 }
 

@@ -158,8 +158,8 @@ async fn get(
         }
     }
     let columns = if matches!(resource, Resource::Broker(_)) { 4 } else { 3 };
-    let (mut table, mut objects) =
-        (table::table(&["KEY", "VALUE", "SOURCE", "BROKERS"][..columns]), Vec::new());
+    let mut table = table::table(&["KEY", "VALUE", "SOURCE", "BROKERS"][..columns]);
+    let mut objects = Vec::new();
     for ((key, value, source, sensitive), brokers) in rows {
         let ids = Vec::from_iter(brokers.iter().map(i32::to_string)).join(",");
         let missing = if sensitive { "[hidden]" } else { "-" };

@@ -100,10 +100,8 @@ impl RecordDecoder {
         record: &ConsumedRecord,
         wanted: [bool; 2],
     ) -> CommandResult<[Option<DecodedPart>; 2]> {
-        let (key, value) = (
-            record.key.as_ref().filter(|_| wanted[0]),
-            record.value.as_ref().filter(|_| wanted[1]),
-        );
+        let key = record.key.as_ref().filter(|_| wanted[0]);
+        let value = record.value.as_ref().filter(|_| wanted[1]);
         let key = self.part(record, "key", framing::KEY_HEADER, key).await?;
         Ok([key, self.part(record, "value", framing::VALUE_HEADER, value).await?])
     }

@@ -33,7 +33,8 @@ pub(super) fn settings(path: &Path) -> Result<BTreeMap<String, String>, Failure>
 
 /// Reads the file, and the stores that it names.
 pub(super) fn read(path: &Path) -> Result<ClientSecurity, Failure> {
-    let (name, settings) = (path.display(), settings(path)?);
+    let name = path.display();
+    let settings = settings(path)?;
     let security = security(|key| settings.get(key).map(|value| value.trim().to_owned()));
     let security = security.map_err(|fault| Failure::Input(format!("{name}: {fault}")))?;
     for key in settings.keys().filter(|key| key.starts_with("ssl.")) {

@@ -293,6 +293,7 @@ async fn await_acks(deliveries: &mut Vec<Delivery>, verbose: bool) -> CommandRes
 }
 
 fn print_offset(delivered: &Delivered) {
-    let (partition, offset) = (delivered.partition, delivered.offset);
+    let partition = delivered.partition;
+    let offset = delivered.offset;
     output::eprint_line(&format!("{} partition {partition} offset {offset}", delivered.topic));
 }

@@ -155,8 +155,8 @@ pub fn run(command: &SchemaCommand) -> Exit {
                 let added =
                     add(registry, subject, &source.for_registry(file, registry).await?, *normalize)
                         .await?;
-                let (version, id) =
-                    (added.version.unwrap_or_default(), added.id.unwrap_or_default());
+                let version = added.version.unwrap_or_default();
+                let id = added.id.unwrap_or_default();
                 let text = format!(
                     "{} has this schema as version {version}, with id {id}\n",
                     output::escape_control(subject)
@@ -214,7 +214,8 @@ async fn versions(
     format: Format,
 ) -> CommandResult<String> {
     let path = format!("/subjects/{}/versions", escaped(subject));
-    let (mut table, mut objects) = (table::table(&["VERSION", "ID", "TYPE"]), Vec::new());
+    let mut table = table::table(&["VERSION", "ID", "TYPE"]);
+    let mut objects = Vec::new();
     for number in registry.get::<Vec<i32>>(&format!("{path}?deleted={deleted}")).await? {
         let found: FetchedSchema = registry.get(&format!("{path}/{number}?deleted=true")).await?;
         table.add_row([
@@ -233,8 +234,8 @@ async fn add(
     schema: &FetchedSchema,
     normalize: bool,
 ) -> CommandResult<FetchedSchema> {
-    let (path, query) =
-        (format!("/subjects/{}", escaped(subject)), if normalize { "?normalize=true" } else { "" });
+    let path = format!("/subjects/{}", escaped(subject));
+    let query = if normalize { "?normalize=true" } else { "" };
     let added: FetchedSchema = registry
         .call(Method::POST, &format!("{path}/versions{query}"), Some(json!(schema)))
         .await?;

@@ -42,7 +42,8 @@ impl StallWatch {
         consumer: &Consumer<OsEnv>,
         expects_records: bool,
     ) -> CommandResult<()> {
-        let (now, cluster) = (self.client.env().now(), self.client.cluster());
+        let now = self.client.env().now();
+        let cluster = self.client.cluster();
         if now < self.next_check {
             return Ok(());
         }

@@ -94,7 +94,8 @@ pub fn run(command: DelegationCommand) -> Exit {
 
 async fn create(admin: &Admin<OsEnv>, flags: &CreateToken) -> CommandResult<String> {
     let token = admin.create_token(flags.owner.as_ref(), &flags.renewer, flags.lifetime).await?;
-    let (mut fields, password) = (to_json(&token), token.hmac.password());
+    let mut fields = to_json(&token);
+    let password = token.hmac.password();
     fields["hmac"] = password.as_str().into();
     Ok(match flags.output {
         Format::Text => format!(

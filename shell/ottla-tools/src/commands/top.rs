@@ -74,8 +74,8 @@ async fn live(env: &OsEnv, readings: TopSampler, interval: Duration) -> CommandR
     let mut signals = shutdown_signal().map_err(Failure::Io)?;
     let (sender, mut boards) = watch::channel(readings.board());
     let mut measuring = std::pin::pin!(measure(env, readings, interval, sender));
-    let (mut screen, mut choice) =
-        (FullScreen::enter().map_err(Failure::Io)?, ScreenSelection::default());
+    let mut screen = FullScreen::enter().map_err(Failure::Io)?;
+    let mut choice = ScreenSelection::default();
     let mut keys = keys(env);
     loop {
         screen.draw(|buffer| choice.draw(&boards.borrow(), buffer)).map_err(Failure::Io)?;

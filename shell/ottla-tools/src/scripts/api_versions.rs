@@ -27,7 +27,8 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
 
 pub(crate) async fn print(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     for node in call.nodes(admin).await?.brokers {
-        let (address, rack) = (address(&node), or(node.rack.as_ref(), "null"));
+        let address = address(&node);
+        let rack = or(node.rack.as_ref(), "null");
         let title =
             format!("{address} (id: {} rack: {rack} isFenced: {})", node.broker_id, node.is_fenced);
         match requests::api_versions(&call.admin_of(&address)?, Target::Any).await {

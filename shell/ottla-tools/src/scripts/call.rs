@@ -68,7 +68,8 @@ impl ScriptCall {
     /// Makes one attempt. If no broker answers, it warns and returns an admin whose calls try again.
     pub(crate) async fn try_connect(&self) -> ScriptOutcome<OsAdmin> {
         let admin = self.admin_of(&self.bootstrap()?)?;
-        let (options, security) = (admin.client().options(), admin.client().security());
+        let options = admin.client().options();
+        let security = admin.client().security();
         match Client::connect_with(self.env.clone(), options.clone(), security.clone()).await {
             Ok(client) => Ok(Admin::new(client)),
             Err(error) if !error.is_retriable() => Err(error.into()),

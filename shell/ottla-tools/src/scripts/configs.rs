@@ -64,7 +64,8 @@ async fn main(call: &ScriptCall) -> ScriptOutcome {
     let flags = &call.flags;
     flags.only_with(&["add-config", "add-config-file", "delete-config"], "alter")?;
     flags.excludes("add-config", &["add-config-file"])?;
-    let (action, entities) = (flags.one_of(&["describe", "alter"])?, entities(flags)?);
+    let action = flags.one_of(&["describe", "alter"])?;
+    let entities = entities(flags)?;
     if action == "alter" {
         return alter(call, &entities).await;
     }
@@ -95,7 +96,8 @@ async fn alter(call: &ScriptCall, entities: &[ChosenEntity<'_>]) -> ScriptOutcom
     if entities.iter().any(|(_, choice)| *choice == EntityChoice::All) {
         return usage("--alter needs --entity-name or --entity-default");
     }
-    let (admin, (kind, choice)) = (call.connect().await?, entities[0]);
+    let admin = call.connect().await?;
+    let (kind, choice) = entities[0];
     let name = if let EntityChoice::Named(name) = choice { name } else { "" };
     let has_password = changes.iter().any(|(key, _)| key.starts_with("SCRAM-"));
     match (resources::of(kind), entities) {
@@ -118,7 +120,8 @@ async fn alter(call: &ScriptCall, entities: &[ChosenEntity<'_>]) -> ScriptOutcom
 fn entities(flags: &ScriptFlags) -> ScriptOutcome<Vec<ChosenEntity<'_>>> {
     let known =
         |word: &str| KINDS.into_iter().find(|kind| *kind == word.strip_suffix('s').unwrap_or(word));
-    let (mut kinds, mut choices) = (Vec::new(), Vec::new());
+    let mut kinds = Vec::new();
+    let mut choices = Vec::new();
     for (flag, value) in &flags.given {
         let choice = value.as_deref().map_or(EntityChoice::Default, EntityChoice::Named);
         if let ("entity-type", Some(word)) = (*flag, value) {
@@ -157,7 +160,8 @@ fn entities(flags: &ScriptFlags) -> ScriptOutcome<Vec<ChosenEntity<'_>>> {
 
 /// Parses `a=1,b=[x,y]`. The error does not repeat the text, which may hold a password.
 fn pairs(text: &str) -> ScriptOutcome<ScriptProperties> {
-    let (mut depth, mut found) = (0, ScriptProperties::default());
+    let mut depth = 0;
+    let mut found = ScriptProperties::default();
     let fault = || {
         fail(
             "Invalid entity config: all configs to be added must be in the format \"key=val\" or \"key=[val1,val2]\".",

@@ -119,7 +119,9 @@ async fn copy(
     while *count < limit
         && let Some(records) = reader.next(POLL).await?
     {
-        let (mut out, mut taken, mut result) = (Vec::new(), 0, Ok(()));
+        let mut out = Vec::new();
+        let mut taken = 0;
+        let mut result = Ok(());
         for record in records.iter().take(limit - *count) {
             if let Err(fault) = formatter.write(record, None, &mut out) {
                 let text = format!(

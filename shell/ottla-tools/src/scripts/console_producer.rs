@@ -68,10 +68,12 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     call.properties.set_default("client.id", "console-producer");
     let format = LineFormat::of(call)?;
     let admin = call.connect().await?;
-    let (prompts, waits) =
-        (stdin().is_terminal() && stdout().is_terminal(), call.flags.has("sync"));
+    let prompts = stdin().is_terminal() && stdout().is_terminal();
+    let waits = call.flags.has("sync");
     let feed = async |outlet: &RecordSender<'_>| {
-        let (mut input, mut number, mut has_ended) = (TextInput::new(), 0u64, false);
+        let mut input = TextInput::new();
+        let mut number = 0u64;
+        let mut has_ended = false;
         while !has_ended {
             if prompts {
                 call.write(b">");

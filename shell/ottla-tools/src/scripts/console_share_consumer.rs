@@ -48,7 +48,8 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     call.properties.set_default("client.id", DEFAULT_NAME);
     call.flags.excludes("reject", &["release"])?;
     let topic = [Str::from(call.flags.needed::<String>("topic")?)];
-    let (options, formatter) = (options(call)?, RecordFormatter::of(&call.flags)?);
+    let options = options(call)?;
+    let formatter = RecordFormatter::of(&call.flags)?;
     let admin = call.try_connect().await?;
     let is_connected = !admin.client().cluster().brokers.is_empty();
     if is_connected && call.properties.is_on("allow.auto.create.topics", true) {
@@ -107,12 +108,14 @@ struct ShareConsumeLoop<'a> {
 impl ShareConsumeLoop<'_> {
     async fn run(&mut self, batch: usize, signals: &mut ShutdownSignals) -> ScriptOutcome {
         const POLL: Duration = Duration::from_secs(1);
-        let (env, flags) = (&self.call.env, &self.call.flags);
+        let env = &self.call.env;
+        let flags = &self.call.flags;
         let limit = flags.get::<i64>("max-messages")?.and_then(|limit| usize::try_from(limit).ok());
         let limit = limit.unwrap_or(usize::MAX);
         let idle_ms = flags.get::<i64>("timeout-ms")?.and_then(|ms| u32::try_from(ms).ok());
         let idle_max = Duration::from_millis(idle_ms.unwrap_or(0).into());
-        let (mut stdout_closed, mut idle_since) = (pin!(output_closed()), env.now());
+        let mut stdout_closed = pin!(output_closed());
+        let mut idle_since = env.now();
         while self.count < limit {
             let left = limit - self.count;
             let polling = async {
@@ -148,7 +151,8 @@ impl ShareConsumeLoop<'_> {
 
     /// Writes a record and then acknowledges it. Returns whether standard output took it.
     fn write(&mut self, record: LockedRecord) -> ScriptOutcome<bool> {
-        let (flags, mut out) = (&self.call.flags, Vec::new());
+        let flags = &self.call.flags;
+        let mut out = Vec::new();
         let formatted = self.formatter.write(&record, Some(record.delivery_count()), &mut out);
         if let Err(fault) = &formatted {
             let text = format!(

@@ -131,8 +131,8 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
         "Reconciling",
     ];
     let flags = &call.flags;
-    let (states, kinds) =
-        (flags.choices("state", &STATES)?, flags.choices("type", &["Classic", "Consumer"])?);
+    let states = flags.choices("state", &STATES)?;
+    let kinds = flags.choices("type", &["Classic", "Consumer"])?;
     let mut groups = crate::scripts::groups::listed(admin, true).await?;
     groups.retain(|one| states.is_empty() || states.contains(&&*one.state));
     groups.retain(|one| kinds.is_empty() || kinds.contains(&&*one.kind));
@@ -151,7 +151,8 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
 }
 
 async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) {
-    let (mut deleted, mut failures) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut failures = Vec::new();
     for group in groups {
         let name = format!("'{}'", escape_control(group));
         match admin.delete_group(group).await {

@@ -68,19 +68,19 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
 }
 
 async fn measure(call: &ScriptCall) -> ScriptOutcome {
-    let (flags, env) = (&call.flags, &call.env);
-    let (count, is_detailed) =
-        (flags.needed::<usize>("num-records")?, flags.has("show-detailed-stats"));
-    let (idle, interval) =
-        (flags.duration("timeout", 10_000)?, flags.duration("reporting-interval", 5000)?);
+    let flags = &call.flags;
+    let env = &call.env;
+    let count = flags.needed::<usize>("num-records")?;
+    let is_detailed = flags.has("show-detailed-stats");
+    let idle = flags.duration("timeout", 10_000)?;
+    let interval = flags.duration("reporting-interval", 5000)?;
     let pattern = flags.text("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS");
-    let (scope, admin) = (ReadScope::of(call)?, call.connect().await?);
+    let scope = ReadScope::of(call)?;
+    let admin = call.connect().await?;
     let mut reader = ScriptReader::open(call, &admin, scope)?;
     reader.idle_max = Some(idle);
-    let (began, first) = (
-        java::date(pattern, env.wall_ms())?,
-        ReadTally { at: env.now(), records: 0, bytes: 0, joining: Duration::ZERO },
-    );
+    let began = java::date(pattern, env.wall_ms())?;
+    let first = ReadTally { at: env.now(), records: 0, bytes: 0, joining: Duration::ZERO };
     if !flags.has("hide-header") {
         say!(
             call,
@@ -89,7 +89,8 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
         );
     }
     let measured = async {
-        let (mut now, mut reported) = (first, first);
+        let mut now = first;
+        let mut reported = first;
         while now.records < count {
             // Poll briefly while the member is joining, so that the time of the join is measured precisely.
             let is_joining = reader.following.consumer.assignment().next().is_none();
@@ -129,7 +130,8 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
 impl ReadTally {
     /// The totals, and the rates since an earlier time.
     fn since(self, earlier: ReadTally) -> String {
-        let (all, joining) = (self.at.since(earlier.at), self.joining - earlier.joining);
+        let all = self.at.since(earlier.at);
+        let joining = self.joining - earlier.joining;
         let megabytes = |bytes: usize| bytes as f64 / f64::from(1 << 20);
         let amounts =
             [megabytes(self.bytes - earlier.bytes), (self.records - earlier.records) as f64];

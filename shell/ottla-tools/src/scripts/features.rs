@@ -145,7 +145,8 @@ async fn update(call: &ScriptCall, verb: &str) -> ScriptOutcome {
         upgrade_type: if verb == "upgrade" { 1 } else { 2 + i8::from(flags.has("unsafe")) },
         ..Default::default()
     });
-    let (admin, validate_only) = (call.connect().await?, flags.has("dry-run"));
+    let admin = call.connect().await?;
+    let validate_only = flags.has("dry-run");
     let request = UpdateFeaturesRequest {
         timeout_ms: TIMEOUT_MS,
         feature_updates: updates.collect(),

@@ -228,7 +228,8 @@ fn find<'a>(
 
 /// The flags and verbs of a help text.
 fn declarations(help: &[&'static str]) -> (Vec<DeclaredFlag>, Vec<&'static str>) {
-    let (mut flags, mut verbs) = (Vec::new(), Vec::new());
+    let mut flags = Vec::new();
+    let mut verbs = Vec::new();
     for line in help.iter().flat_map(|text| text.lines()) {
         if line.starts_with("  -") {
             let words = line[2..].split("  ").next().unwrap_or_default().split(' ');

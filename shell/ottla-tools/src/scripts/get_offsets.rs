@@ -44,8 +44,8 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
         .iter()
         .position(|name| *name == time)
         .map_or_else(|| parsed("time", time), |at| Ok(-1 - at as i64))?;
-    let (pattern, indexes) =
-        (TopicPattern::of_list(flags.text("topic")?.unwrap_or(".*"))?, flags.list("partitions")?);
+    let pattern = TopicPattern::of_list(flags.text("topic")?.unwrap_or(".*"))?;
+    let indexes = flags.list("partitions")?;
     let rules = flags
         .list::<String>("topic-partitions")?
         .iter()

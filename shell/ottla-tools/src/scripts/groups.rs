@@ -41,7 +41,8 @@ async fn list(call: &ScriptCall) -> ScriptOutcome {
     flags.excludes("consumer", &["group-type", "protocol", "share", "streams"])?;
     flags.excludes("share", &["group-type", "protocol", "streams"])?;
     flags.excludes("streams", &["group-type", "protocol"])?;
-    let (mut kinds, protocol) = (flags.choices("group-type", &KINDS)?, flags.text("protocol")?);
+    let mut kinds = flags.choices("group-type", &KINDS)?;
+    let protocol = flags.text("protocol")?;
     kinds.extend(["Share", "Streams"].into_iter().filter(|kind| flags.has(&kind.to_lowercase())));
     let mut groups = listed(&call.connect().await?, flags.has("consumer")).await?;
     groups.retain(|one| kinds.is_empty() || kinds.contains(&&*one.kind));

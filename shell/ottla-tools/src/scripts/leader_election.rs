@@ -48,7 +48,9 @@ async fn main(call: &ScriptCall) -> ScriptOutcome {
                 .collect(),
         ),
     };
-    let (mut elected, mut unchanged, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut elected = Vec::new();
+    let mut unchanged = Vec::new();
+    let mut failed = Vec::new();
     for (partition, outcome) in elect(&call.connect().await?, kind == "UNCLEAN", partitions).await?
     {
         match outcome {

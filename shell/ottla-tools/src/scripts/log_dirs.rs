@@ -26,10 +26,8 @@ const HELP: &str = "
 
 async fn main(call: &ScriptCall) -> ScriptOutcome {
     call.flags.one_of(&["describe"])?;
-    let (mut ids, topics) = (
-        BTreeSet::<i32>::from_iter(call.flags.list("broker-list")?),
-        call.flags.list("topic-list")?,
-    );
+    let mut ids = BTreeSet::<i32>::from_iter(call.flags.list("broker-list")?);
+    let topics = call.flags.list("topic-list")?;
     let admin = call.connect().await?;
     let running = &admin.client().cluster().brokers;
     if let Some(id) = ids.iter().find(|id| !running.contains_key(id)) {
@@ -59,8 +57,9 @@ fn json(directory: &DescribeLogDirsResult, topics: &[String]) -> String {
     let mut replicas = requests::replicas_in(directory);
     replicas.retain(|one, _| topics.is_empty() || topics.iter().any(|topic| one.topic == *topic));
     let replicas = replicas.iter().map(|(partition, one)| {
-        let (name, size, lag) =
-            (quoted(&partition.to_string()), one.partition_size, one.offset_lag);
+        let name = quoted(&partition.to_string());
+        let size = one.partition_size;
+        let lag = one.offset_lag;
         format!(
             r#"{{"partition":{name},"size":{size},"offsetLag":{lag},"isFuture":{}}}"#,
             one.is_future_key

@@ -75,8 +75,8 @@ async fn describe(call: &ScriptCall) -> ScriptOutcome {
         let all = [(leader, "Leader")].into_iter().chain(followers.map(|one| (one, "Follower")));
         let rows =
             all.chain(quorum.observers.iter().map(|one| (one, "Observer"))).map(|(one, status)| {
-                let (fetched, caught_up) =
-                    (time(one.last_fetch_timestamp), time(one.last_caught_up_timestamp));
+                let fetched = time(one.last_fetch_timestamp);
+                let caught_up = time(one.last_caught_up_timestamp);
                 row![
                     one.replica_id,
                     one.replica_directory_id,
@@ -138,7 +138,8 @@ fn endpoint(name: &str, host: &str, port: u16) -> String {
 }
 
 async fn add(call: &ScriptCall) -> ScriptOutcome {
-    let (path, node) = (call.flags.needed::<String>("command-config")?, &call.properties);
+    let path = call.flags.needed::<String>("command-config")?;
+    let node = &call.properties;
     let needed = |key| {
         node.text(key).ok_or_else(|| {
             format!("{path} has no {key}: it must be the controller's configuration")

@@ -64,27 +64,28 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
 }
 
 async fn measure(call: &ScriptCall) -> ScriptOutcome {
-    let (flags, env) = (&call.flags, &call.env);
-    let (count, rate) =
-        (flags.needed::<NonZeroU64>("num-records")?.get(), flags.needed::<f64>("throughput")?);
-    let (round, interval) = (
-        flags.duration("transaction-duration-ms", 3000)?,
-        flags.duration("reporting-interval", 5000)?,
-    );
+    let flags = &call.flags;
+    let env = &call.env;
+    let count = flags.needed::<NonZeroU64>("num-records")?.get();
+    let rate = flags.needed::<f64>("throughput")?;
+    let round = flags.duration("transaction-duration-ms", 3000)?;
+    let interval = flags.duration("reporting-interval", 5000)?;
     let warmup: u64 = flags.get("warmup-records")?.unwrap_or(0);
     if warmup >= count || (0.0..1e-6).contains(&rate) {
         return usage(
             "--warmup-records must be less than --num-records, and --throughput must not be 0",
         );
     }
-    let (record, admin) = (records(call)?, call.connect().await?);
+    let record = records(call)?;
+    let admin = call.connect().await?;
     if warmup > 0 {
         say!(
             call,
             "Warmup first {warmup} records. Steady state results will print after the complete test summary."
         );
     }
-    let (begin, mut numbers) = (env.now(), 0..count);
+    let begin = env.now();
+    let mut numbers = 0..count;
     let feed = async |outlet: &RecordSender<'_>| {
         let end = env.now() + round;
         for number in numbers.by_ref() {
@@ -101,7 +102,8 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
         }
         Ok(!numbers.is_empty())
     };
-    let ([mut all, mut steady, mut recent], mut failure) = ([begin; 3].map(SentTally::new), None);
+    let [mut all, mut steady, mut recent] = [begin; 3].map(SentTally::new);
+    let mut failure = None;
     let sent = sending::send_all(call, &admin, feed, |outcome| {
         let now = env.now();
         match outcome {
@@ -136,10 +138,8 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
 /// Returns a function that builds the record with a given sequence number.
 fn records(call: &ScriptCall) -> ScriptOutcome<impl Fn(u64) -> ProducerRecord> {
     let flags = &call.flags;
-    let (topic, seed) = (
-        Str::from(flags.needed::<String>("topic")?),
-        flags.get::<i64>("random-seed")?.unwrap_or(0),
-    );
+    let topic = Str::from(flags.needed::<String>("topic")?);
+    let seed = flags.get::<i64>("random-seed")?.unwrap_or(0);
     let random = move |number: u64| {
         u64::from(ottla_client::partitioner::murmur2(
             [seed.to_le_bytes(), number.to_le_bytes()].as_flattened(),
@@ -190,8 +190,8 @@ fn payloads(call: &ScriptCall) -> ScriptOutcome<Vec<Bytes>> {
     let path: String = call.flags.needed("payload-file")?;
     say!(call, "Reading payloads from: {}", std::path::absolute(&path)?.display());
     let end = SeparatorPattern::compile(call.flags.text("payload-delimiter")?.unwrap_or("\r?\n"));
-    let (end, text) =
-        (end.map_err(|error| format!("--payload-delimiter: {error}"))?, files::text(&path)?);
+    let end = end.map_err(|error| format!("--payload-delimiter: {error}"))?;
+    let text = files::text(&path)?;
     let values: Vec<_> = end
         .split(text.as_bytes())
         .map_err(|fault| format!("--payload-delimiter: {fault}"))?
@@ -222,11 +222,12 @@ impl SentTally {
     }
 
     fn rates(&self, now: MonoTime, noun: &str, [rate_digits, digits]: [usize; 2]) -> String {
-        let (count, seconds) =
-            (self.latencies_ms.len(), now.since(self.begin).as_secs_f64().max(0.001));
-        let (rate, megabytes) =
-            (count as f64 / seconds, self.bytes as f64 / seconds / f64::from(1 << 20));
-        let (mean, max) = (self.latencies_ms.mean(), self.latencies_ms.max() as f64);
+        let count = self.latencies_ms.len();
+        let seconds = now.since(self.begin).as_secs_f64().max(0.001);
+        let rate = count as f64 / seconds;
+        let megabytes = self.bytes as f64 / seconds / f64::from(1 << 20);
+        let mean = self.latencies_ms.mean();
+        let max = self.latencies_ms.max() as f64;
         format!(
             "{count} {noun} sent, {rate:.rate_digits$} records/sec ({megabytes:.2} MB/sec), {mean:.digits$} ms avg latency, \
              {max:.digits$} ms max latency"

@@ -88,8 +88,8 @@ impl<'a> ScriptReader<'a> {
         wait: Duration,
     ) -> ScriptOutcome<Option<Vec<ConsumedRecord>>> {
         let env = &self.following.call.env;
-        let (began, left) =
-            (env.now(), self.idle_max.unwrap_or_default().saturating_sub(self.idle));
+        let began = env.now();
+        let left = self.idle_max.unwrap_or_default().saturating_sub(self.idle);
         let records = tokio::select! {
             biased;
             signal = self.signals.next() => return Err(signal.into()),

@@ -141,8 +141,8 @@ async fn verify(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scrip
     for (partition, wanted) in plan {
         let found =
             cluster.topic(&partition.topic).and_then(|topic| topic.partition(partition.partition));
-        let (now, wanted) =
-            (joined(found.iter().flat_map(|one| &one.replicas), ","), joined(&wanted.brokers, ","));
+        let now = joined(found.iter().flat_map(|one| &one.replicas), ",");
+        let wanted = joined(&wanted.brokers, ",");
         if active.contains_key(partition) {
             say!(call, "Reassignment of partition {partition} is still in progress.");
         } else if now == wanted {

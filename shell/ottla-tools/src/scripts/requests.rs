@@ -161,7 +161,8 @@ pub(crate) async fn change_settings(
         value: Some(Str::copy_from(value.unwrap_or_default())),
         ..Default::default()
     });
-    let (resource_name, configs) = (Str::copy_from(name), configs.collect());
+    let resource_name = Str::copy_from(name);
+    let configs = configs.collect();
     let resources =
         vec![AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }];
     let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };

@@ -25,7 +25,8 @@ pub(crate) async fn send_all(
     mut settled: impl FnMut(Result<(usize, Duration), Error>),
 ) -> ScriptOutcome {
     let (queue, mut queued) = mpsc::channel::<QueuedRecord>(UNSETTLED_MAX);
-    let (client, options) = (admin.client().clone(), call.properties.producer()?);
+    let client = admin.client().clone();
+    let options = call.properties.producer()?;
     let sending = async move {
         let mut signals = shutdown_signal()?;
         let mut round = async |route: SenderMode<'_>| {
@@ -97,7 +98,8 @@ struct QueuedRecord {
 
 impl RecordSender<'_> {
     pub(crate) async fn send(&self, record: ProducerRecord) -> ScriptOutcome {
-        let (bytes, at) = (record.value.as_ref().map_or(0, |value| value.len()), self.env.now());
+        let bytes = record.value.as_ref().map_or(0, |value| value.len());
+        let at = self.env.now();
         let delivery = match self.start(record).await {
             // Stop here: every later record would time out too, and a transaction must not commit without this record.
             Err(error)

@@ -151,7 +151,8 @@ async fn offsets(admin: &OsAdmin, group: &Str, is_verbose: bool) -> ScriptOutcom
         return Ok(format!("Share group '{}' has no offset information.", escape_control(group)));
     }
     let rows = offsets.iter().map(|(one, offset)| {
-        let (start, lag) = (or(offset.start, "-"), or(offset.lag, "-"));
+        let start = or(offset.start, "-");
+        let lag = or(offset.lag, "-");
         row![group, one.topic, one.partition, or(offset.leader_epoch, "-"), start, lag]
     });
     let columns = [
@@ -168,10 +169,9 @@ async fn offsets(admin: &OsAdmin, group: &Str, is_verbose: bool) -> ScriptOutcom
 fn members(group: &ShareGroupDescription, is_verbose: bool) -> String {
     let rows = group.members.iter().map(|one| {
         let assigned = assignment(one.assignment.iter().map(|at| (&at.topic, at.partition)));
-        let (count, assigned) = (
-            one.assignment.len(),
-            assigned.strip_prefix('-').filter(|rest| rest.is_empty()).unwrap_or(&assigned),
-        );
+        let count = one.assignment.len();
+        let assigned =
+            assigned.strip_prefix('-').filter(|rest| rest.is_empty()).unwrap_or(&assigned);
         row![group.group, one.member_id, one.host, one.client_id, count, one.member_epoch, assigned]
     });
     let columns = [
@@ -197,7 +197,8 @@ fn state(admin: &OsAdmin, group: &ShareGroupDescription, is_verbose: bool) -> St
         ("ASSIGNMENT-EPOCH", Fixed(17).only_if(is_verbose)),
         ("#MEMBERS", Fixed(0)),
     ];
-    let (epoch, members) = (group.group_epoch, group.members.len());
+    let epoch = group.group_epoch;
+    let members = group.members.len();
     table(
         &columns,
         &[row![group.group, coordinator, group.state, epoch, group.assignment_epoch, members]],
@@ -207,7 +208,8 @@ fn state(admin: &OsAdmin, group: &ShareGroupDescription, is_verbose: bool) -> St
 async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> ScriptOutcome {
     // Check first that each group is a share group, because DeleteGroups would delete a group of any type.
     let listed = admin.list_share_groups().await?;
-    let (mut deleted, mut failures) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut failures = Vec::new();
     for group in groups {
         let name = format!("'{}'", escape_control(group));
         let fault = match listed.iter().find(|one| one.group == *group) {

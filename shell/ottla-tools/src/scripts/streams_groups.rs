@@ -138,7 +138,9 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
 
 async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> ScriptOutcome {
     let known = listed(admin).await?;
-    let (mut deleted, mut failures, mut topics) = (Vec::new(), Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut failures = Vec::new();
+    let mut topics = Vec::new();
     for group in groups {
         let name = format!("'{}'", escape_control(group));
         let fault = match known.iter().find(|(known, _)| known == group) {
@@ -251,7 +253,8 @@ async fn topics_to_delete(
         return Ok(Vec::new());
     }
     let described = admin.describe_streams_group(group).await?;
-    let (parts, sources) = (described.subtopologies.iter(), source_topics(&described));
+    let parts = described.subtopologies.iter();
+    let sources = source_topics(&described);
     let internal =
         parts.flat_map(|part| part.repartition_topics.iter().chain(&part.changelog_topics));
     let mut internal: BTreeSet<&Str> = internal.filter(|name| !sources.contains(name)).collect();

@@ -97,8 +97,8 @@ async fn act(call: &ScriptCall, action: &str) -> ScriptOutcome {
 }
 
 async fn chosen(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<Vec<Topic>> {
-    let (name, id) =
-        (flags.text("topic")?, flags.get::<Uuid>("topic-id")?.filter(|id| !id.is_zero()));
+    let name = flags.text("topic")?;
+    let id = flags.get::<Uuid>("topic-id")?.filter(|id| !id.is_zero());
     let pattern = TopicPattern::of_list(name.unwrap_or(".*"))?;
     let cluster = admin.list_topics().await?;
     let topics = cluster
@@ -170,7 +170,8 @@ fn assignments(flags: &ScriptFlags) -> ScriptOutcome<Vec<Vec<i32>>> {
 }
 
 async fn extend(flags: &ScriptFlags, admin: &OsAdmin, topics: &[Topic]) -> ScriptOutcome {
-    let (count, assignments) = (flags.needed("partitions")?, assignments(flags)?);
+    let count = flags.needed("partitions")?;
+    let assignments = assignments(flags)?;
     let topics = topics.iter().map(|topic| {
         // `--replica-assignment` also lists the existing partitions, so skip those.
         let added = assignments.iter().skip(topic.partitions.len()).cloned();

@@ -51,7 +51,8 @@ forceTerminateTransaction: Fence the producer of a transactional id, and abort i
   --transactionalId, --transactional-id ID";
 
 async fn main(call: &ScriptCall) -> ScriptOutcome {
-    let (flags, admin) = (&call.flags, call.connect().await?);
+    let flags = &call.flags;
+    let admin = call.connect().await?;
     let text = match flags.verb {
         "list" => list(flags, &admin).await?,
         "describe" => describe(call, &admin).await?,
@@ -143,7 +144,8 @@ async fn producers(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<String> 
 async fn hanging(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome<String> {
     let flags = &call.flags;
     flags.only_with(&["partition"], "topic")?;
-    let (broker, index) = (flags.get::<i32>("broker-id")?, flags.get::<i32>("partition")?);
+    let broker = flags.get::<i32>("broker-id")?;
+    let index = flags.get::<i32>("partition")?;
     let topics = match flags.text("topic")? {
         Some(name) => vec![admin.describe_topic(&Str::copy_from(name)).await?],
         None if broker.is_some() => admin.list_topics().await?.topics.values().cloned().collect(),

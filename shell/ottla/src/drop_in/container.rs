@@ -82,7 +82,8 @@ pub(crate) fn address_notes(config: &BrokerConfig) -> Vec<String> {
     }
     let clients = config.listeners.iter().filter(|listener| !listener.is_controller);
     let notes = clients.filter(|listener| listener.advertised == Advertised::Auto).map(|listener| {
-        let (name, inside) = (&listener.name, listener.port);
+        let name = &listener.name;
+        let inside = listener.port;
         format!(
             "listener {name} tells clients on the container's host localhost:{}, and other containers the address that \
              they used. If the host publishes another port, set OTTLA_GATEWAY_PORTS=HOST_PORT:{inside}. For clients on \

@@ -21,7 +21,8 @@ pub(crate) fn add_settings(
     settings: &mut Vec<Setting>,
 ) -> Result<Vec<String>, String> {
     bitnami::fix_listener_names(settings);
-    let (given, texts) = (settings.clone(), RefCell::default());
+    let given = settings.clone();
+    let texts = RefCell::default();
     let added_by = |variables: &[(String, String)]| {
         let mut all = given.clone();
         let layers = Layers::new(given.clone());

@@ -108,7 +108,8 @@ fn detach(script: &str, arguments: &[String]) -> Result<Exit, String> {
 
 /// Signals the processes of this binary that `script` has started. As in Kafka, `--node-id` wins over `--process-role`.
 fn stop(script: &str, filters: &[String]) -> Result<Exit, String> {
-    let (mut id, mut role) = (None, None);
+    let mut id = None;
+    let mut role = None;
     for filter in filters {
         match filter.split_once('=') {
             Some(("--node-id", value)) => id = Some(("node.id", value)),

@@ -91,7 +91,9 @@ fn list(logs: &[AsideLog], now_ms: i64) {
         table::table(&["FOLDER", "TOPIC-ID", "START", "END", "BYTES", "HOURS", "REASON"]);
     for log in logs {
         let hours = now_ms.saturating_sub(log.since_ms) / 3_600_000;
-        let (path, id, reason) = (log.path.display(), log.topic_id, log.reason.name());
+        let path = log.path.display();
+        let id = log.topic_id;
+        let reason = log.reason.name();
         let cells: [&dyn ToString; 7] =
             [&path, &id, &log.offsets.start, &log.offsets.end, &log.bytes, &hours, &reason];
         rows.add_row(cells.map(ToString::to_string));
@@ -100,7 +102,8 @@ fn list(logs: &[AsideLog], now_ms: i64) {
 }
 
 fn read(log: &AsideLog) -> Result<(), String> {
-    let (mut out, mut outcome) = (BufWriter::new(std::io::stdout().lock()), Ok(()));
+    let mut out = BufWriter::new(std::io::stdout().lock());
+    let mut outcome = Ok(());
     let visited = inspect::read_aside(&OsDisk, log, |header, batch| {
         outcome = write_batch(&mut out, log, header, batch);
         outcome.is_ok()
@@ -109,7 +112,8 @@ fn read(log: &AsideLog) -> Result<(), String> {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(error.to_string()),
         _ => {
             for offsets in visited.map_err(|error| error.to_string())? {
-                let (first, last) = (offsets.start, offsets.end - 1);
+                let first = offsets.start;
+                let last = offsets.end - 1;
                 output::eprint_line(&format!(
                     "left out the records of one transaction at the offsets {first} to {last}: a hole follows, which may \
                      have had its abort. kafka-dump-log.sh shows them"

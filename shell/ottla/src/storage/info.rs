@@ -14,7 +14,8 @@ use ottla_tools::output;
 pub(super) fn run(config: &BrokerConfig) -> Exit {
     let mut directories = super::directories(config);
     directories.sort();
-    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut problems = Vec::new();
     let mut first: Option<MetaProperties> = None;
     for path in directories {
         let name = path.display();

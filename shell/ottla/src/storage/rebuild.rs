@@ -35,7 +35,8 @@ pub(super) fn run(env: &OsEnv, config: &BrokerConfig) -> Result<(), String> {
     if config.has_peers() || !config.is_controller() || !config.is_broker() {
         return Err("Only a cluster of one broker can be rebuilt. Migrate a larger one to KRaft with Kafka 3.9.".into());
     }
-    let (paths, node_id) = (super::directories(config), config.node_id);
+    let paths = super::directories(config);
+    let node_id = config.node_id;
     let mut broker =
         ZooKeeperBroker::read(env.disk(), &paths).map_err(|error| error.to_string())?;
     let directories: Vec<Uuid> = paths.iter().map(|_| random_id(env)).collect();
@@ -87,7 +88,8 @@ fn topic_records(
         true => &[("cleanup.policy", "compact"), ("segment.bytes", "104857600")],
         false => &[("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")],
     };
-    let (name, topic_id) = (Str::copy_from(name), topic.id.unwrap_or(Uuid::ZERO));
+    let name = Str::copy_from(name);
+    let topic_id = topic.id.unwrap_or(Uuid::ZERO);
     let partitions = topic.partitions.iter().map(|(partition_id, directory)| PartitionRecord {
         partition_id: *partition_id,
         topic_id,

@@ -81,8 +81,8 @@ fn quotas_are_set_listed_and_deleted() {
     let folder = Folder::new();
     let node =
         Node::start(ottla(&folder).args(["server", "--listen", "127.0.0.1:0", "--data", "data"]));
-    let (user, address) =
-        ("ann <each> - request_percentage 0.5", "- - ::1 connection_creation_rate 20");
+    let user = "ann <each> - request_percentage 0.5";
+    let address = "- - ::1 connection_creation_rate 20";
     let steps: [(&str, i32, &[&str]); 9] = [
         ("quota set --for-user ann --each-client request_percentage=0.5", 0, &[]),
         ("quota set --for-ip ::1 connection_creation_rate=20", 0, &[]),

@@ -25,7 +25,8 @@ fn shell(folder: &Folder, line: &str) {
 }
 
 fn produce(folder: &Folder, node: &Node, topic: &str, value: &str) {
-    let (binary, address) = (env!("CARGO_BIN_EXE_ottla"), node.address);
+    let binary = env!("CARGO_BIN_EXE_ottla");
+    let address = node.address;
     shell(folder, &format!("echo {value} | '{binary}' produce {topic} -b {address}"));
 }
 

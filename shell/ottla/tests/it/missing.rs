@@ -54,7 +54,8 @@ fn a_node_serves_what_is_left_and_names_what_is_missing() {
 #[test]
 fn the_oldest_segments_may_go_to_make_room() {
     let folder = filled();
-    let (oldest, kept) = (segment(&folder, 0), folder.path().join("kept"));
+    let oldest = segment(&folder, 0);
+    let kept = folder.path().join("kept");
     std::fs::rename(&oldest, &kept).unwrap();
     assert!(storage(&folder, "accept -c node", 0).contains("offsets 0 to 0 of t-0"));
     let node = start(&folder);
@@ -66,7 +67,8 @@ fn the_oldest_segments_may_go_to_make_room() {
 
 #[test]
 fn a_set_aside_log_is_listed_restored_copied_and_dropped() {
-    let (folder, name) = (filled(), "t-0.0123456789abcdef0123456789abcdef-stray");
+    let folder = filled();
+    let name = "t-0.0123456789abcdef0123456789abcdef-stray";
     let data = folder.path().join("data");
     std::fs::rename(data.join("t-0"), data.join(name)).unwrap();
     end(start(&folder), "TERM");

@@ -52,7 +52,8 @@ fn the_pages_count_what_clients_did_and_have_every_documented_name() {
         assert_eq!(page.matches(&format!("# TYPE {name} ")).count(), 1, "{name}");
     }
     // Each series follows the help text of its own family.
-    let (mut family, mut has_parts) = ("", false);
+    let mut family = "";
+    let mut has_parts = false;
     for line in page.lines() {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["#", "HELP", name, _, ..] => family = name,
@@ -94,7 +95,8 @@ fn bad_requests_get_a_status_and_silent_clients_lock_nobody_out() {
 
 #[test]
 fn a_node_that_waits_for_its_cluster_is_alive_but_not_ready() {
-    let (folder, silent) = (Folder::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let folder = Folder::new();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let voters = format!("-scontroller.quorum.voters=2@{}", silent.local_addr().unwrap());
     let (log, writer) = std::io::pipe().unwrap();
     let role = ["-sprocess.roles=broker", "-snode.id=1", "-scontroller.listener.names=CONTROLLER"];
@@ -113,7 +115,8 @@ fn a_node_that_waits_for_its_cluster_is_alive_but_not_ready() {
 
 #[test]
 fn only_a_configured_address_must_be_free() {
-    let (folder, other) = (Folder::new(), Folder::new());
+    let folder = Folder::new();
+    let other = Folder::new();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     for address in [&taken.local_addr().unwrap().to_string(), "9404"] {
         let ended =
@@ -137,7 +140,8 @@ struct MonitoredNode {
 
 impl MonitoredNode {
     fn start(log_format: &str) -> Self {
-        let (folder, (log, writer)) = (Folder::new(), std::io::pipe().unwrap());
+        let folder = Folder::new();
+        let (log, writer) = std::io::pipe().unwrap();
         let node = Node::start_with_log(
             ottla(&folder).args(ON_FREE_PORTS).env("OTTLA_LOG_FORMAT", log_format),
             writer.into(),
@@ -160,7 +164,8 @@ impl MonitoredNode {
 
     /// Sends a request in its oldest version.
     fn call<R: Request>(&self, request: &R) -> R::Response {
-        let (mut encoder, version) = (Encoder::new(), *R::VERSIONS.start());
+        let mut encoder = Encoder::new();
+        let version = *R::VERSIONS.start();
         let header = RequestHeader {
             request_api_key: R::KEY.code(),
             request_api_version: version,
@@ -185,7 +190,8 @@ impl MonitoredNode {
     fn alter(&self, changes: &[(i8, &str, &str)]) -> Vec<ErrorCode> {
         let resources = changes.iter().map(|&(resource_type, name, setting)| {
             let mut words = setting.splitn(2, '=').map(Str::copy_from);
-            let (key, value) = (words.next().unwrap(), words.next());
+            let key = words.next().unwrap();
+            let value = words.next();
             let change = AlterableConfig {
                 name: key,
                 config_operation: value.is_none().into(),

@@ -163,8 +163,8 @@ fn directories_that_releases_exported_open_whole_and_open_again() {
 #[test]
 fn a_follower_of_a_release_sets_its_unshared_records_aside() {
     for archive in archives("follower") {
-        let (folder, silent) =
-            (unpack(&archive), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let folder = unpack(&archive);
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let voters = format!("controller.quorum.voters=1@{}", silent.local_addr().unwrap());
         let settings = [
             "node.id=3",
@@ -207,7 +207,8 @@ fn a_move_by_hand_that_a_release_left_unfinished_keeps_its_log_start() {
 fn a_cleaned_segment_that_a_release_has_missed_fills_its_whole_gap() {
     for archive in archives("absent") {
         let folder = unpack(&archive);
-        let (root, name) = (folder.path(), "00000000000000000002.log");
+        let root = folder.path();
+        let name = "00000000000000000002.log";
         std::fs::rename(root.join(name), root.join("data/t-0").join(name)).unwrap();
         let node = OpenedNode::start(&folder);
         assert_eq!(node.run(&["consume", "t", "--exit"]), "0\n1\n2\n4\n5\n6\n");

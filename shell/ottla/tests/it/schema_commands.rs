@@ -32,7 +32,8 @@ impl SchemaFixture {
     }
 
     fn with_node(self, scheme: &str, flags: &str) -> SchemaFixture {
-        let (mut fixture, (log, writer)) = (self, std::io::pipe().unwrap());
+        let mut fixture = self;
+        let (log, writer) = std::io::pipe().unwrap();
         let listen = format!(
             "-sottla.http.listen={}127.0.0.1:0",
             if scheme == "https" { "https://" } else { "" }
@@ -335,7 +336,8 @@ fn a_topic_uses_the_schemas_of_its_context() {
 
 #[test]
 fn no_change_reaches_the_registry_of_another_cluster() {
-    let (first, second) = (SchemaFixture::new(), SchemaFixture::new());
+    let first = SchemaFixture::new();
+    let second = SchemaFixture::new();
     let profiles = first.out("profile list");
     let url = profiles.split_whitespace().find(|word| word.starts_with("http://")).unwrap();
     let add = |fixture: &SchemaFixture| {

@@ -51,7 +51,8 @@ fn a_node_and_its_clients_resolve_placeholders() {
     let alter = |whom: &str, pair: &str| {
         format!("{configs} {whom} --alter --add-config-file <(echo '{pair}')")
     };
-    let (own, all) = ("--entity-name 1", "--entity-default");
+    let own = "--entity-name 1";
+    let all = "--entity-default";
     for (whom, pair, succeeds, text) in [
         (all, "log.retention.ms=${file:safe/file:ms}", true, "Completed"),
         (all, "log.retention.ms=${file:safe/file:word}", false, "is invalid"),

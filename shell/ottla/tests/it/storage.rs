@@ -18,7 +18,8 @@ pub(crate) fn configured(settings: &str) -> Folder {
 }
 
 fn unpacked(name: &str, settings: &str) -> Folder {
-    let (folder, tests) = (configured(settings), env!("CARGO_MANIFEST_DIR"));
+    let folder = configured(settings);
+    let tests = env!("CARGO_MANIFEST_DIR");
     let archive = format!("{tests}/tests/kafka/{name}.tar.gz");
     assert!(
         Command::new("tar")

@@ -100,7 +100,8 @@ impl GroupDraft {
         if self.group.is_empty() {
             // The group is empty, so there is nothing to assign and the assignment is up to date. The retention of its offsets
             // starts at this time.
-            let (epoch, time_ms) = (self.group.epoch, step.now.wall_ms);
+            let epoch = self.group.epoch;
+            let time_ms = step.now.wall_ms;
             self.put(ConsumerChange::AssignmentEpoch { epoch, time_ms });
         }
         self.finish(groups, step);

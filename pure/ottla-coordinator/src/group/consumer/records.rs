@@ -103,7 +103,8 @@ pub(crate) fn decode(
             let Some(value) = read_value::<ConsumerGroupMetadataValue>(value)? else {
                 return Ok(Some((group, ConsumerRecord::GroupRemoved)));
             };
-            let (epoch, metadata_hash) = (value.epoch, value.metadata_hash);
+            let epoch = value.epoch;
+            let metadata_hash = value.metadata_hash;
             (group, ConsumerChange::Epoch { epoch, metadata_hash })
         }
         ConsumerGroupPartitionMetadataKey::KEY => {
@@ -114,7 +115,8 @@ pub(crate) fn decode(
             let key = read_key::<ConsumerGroupTargetAssignmentMetadataKey>(key)?;
             let value = read_value::<ConsumerGroupTargetAssignmentMetadataValue>(value)?;
             let value = value.unwrap_or_default();
-            let (epoch, time_ms) = (value.assignment_epoch, value.assignment_timestamp);
+            let epoch = value.assignment_epoch;
+            let time_ms = value.assignment_timestamp;
             (key.group_id, ConsumerChange::AssignmentEpoch { epoch, time_ms })
         }
         ConsumerGroupRegularExpressionKey::KEY => {
@@ -124,7 +126,8 @@ pub(crate) fn decode(
                 None => ConsumerChange::PatternRemoved(pattern),
                 Some(value) => {
                     let topics = value.topics.iter().map(Str::detach).collect();
-                    let (version, time_ms) = (value.version, value.timestamp);
+                    let version = value.version;
+                    let time_ms = value.timestamp;
                     let resolved = ResolvedPattern { topics, version, time_ms };
                     ConsumerChange::Pattern { pattern, resolved }
                 }
@@ -359,7 +362,8 @@ fn member_key(
     member: &Str,
     value: Option<&ConsumerGroupMemberMetadataValue>,
 ) -> CoordinatorRecord {
-    let (group_id, member_id) = (group.clone(), member.clone());
+    let group_id = group.clone();
+    let member_id = member.clone();
     pair(&ConsumerGroupMemberMetadataKey { group_id, member_id }, value)
 }
 
@@ -368,7 +372,8 @@ fn current_key(
     member: &Str,
     value: Option<&ConsumerGroupCurrentMemberAssignmentValue>,
 ) -> CoordinatorRecord {
-    let (group_id, member_id) = (group.clone(), member.clone());
+    let group_id = group.clone();
+    let member_id = member.clone();
     pair(&ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id }, value)
 }
 
@@ -377,7 +382,8 @@ fn target_key(
     member: &Str,
     value: Option<&ConsumerGroupTargetAssignmentMemberValue>,
 ) -> CoordinatorRecord {
-    let (group_id, member_id) = (group.clone(), member.clone());
+    let group_id = group.clone();
+    let member_id = member.clone();
     pair(&ConsumerGroupTargetAssignmentMemberKey { group_id, member_id }, value)
 }
 
@@ -386,7 +392,8 @@ fn pattern_key(
     pattern: &Str,
     value: Option<&ConsumerGroupRegularExpressionValue>,
 ) -> CoordinatorRecord {
-    let (group_id, regular_expression) = (group.clone(), pattern.clone());
+    let group_id = group.clone();
+    let regular_expression = pattern.clone();
     pair(&ConsumerGroupRegularExpressionKey { group_id, regular_expression }, value)
 }
 

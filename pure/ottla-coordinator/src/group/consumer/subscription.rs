@@ -87,7 +87,8 @@ impl GroupDraft {
         pattern: Str,
         topics: BTreeSet<Str>,
     ) {
-        let (version, time_ms) = (image.next_offset, now.wall_ms);
+        let version = image.next_offset;
+        let time_ms = now.wall_ms;
         let resolved = ResolvedPattern { topics, version, time_ms };
         self.put(ConsumerChange::Pattern { pattern, resolved });
     }

@@ -76,7 +76,8 @@ pub(super) fn check_epoch(
     member: &ConsumerMember,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(), GroupRefusal> {
-    let (asked, known) = (request.member_epoch, member.epoch);
+    let asked = request.member_epoch;
+    let known = member.epoch;
     if asked == 0 || asked == known {
         return Ok(());
     }

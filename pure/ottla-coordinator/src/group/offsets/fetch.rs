@@ -34,7 +34,8 @@ pub(crate) fn fetch(
         Some(StoredGroup::Classic(_) | StoredGroup::Share(_)) | None => Ok(()),
     };
     if let Err(error) = checked {
-        let (group_id, error_code) = (group.clone(), error.code());
+        let group_id = group.clone();
+        let error_code = error.code();
         return OffsetFetchResponseGroup { group_id, error_code, ..Default::default() };
     }
     let committed = hard.offsets().committed();

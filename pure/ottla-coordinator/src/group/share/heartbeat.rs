@@ -34,7 +34,8 @@ pub(super) fn heartbeat(
     token: RequestToken,
     beat: &ShareHeartbeat,
 ) -> ShareGroupReply {
-    let (image, request) = (Arc::clone(&groups.image), &beat.request);
+    let image = Arc::clone(&groups.image);
+    let request = &beat.request;
     check_request(request)?;
     let mut draft = ShareDraft::open(groups, hard, &request.group_id, request.member_epoch == 0)?;
     let before = check_member(&draft, step, request)?;
@@ -65,7 +66,8 @@ pub(super) fn heartbeat(
     response.heartbeat_interval_ms = beat.times.heartbeat_interval_ms;
 
     let own = if beat.starts_at_beginning { draft.group.members.get(&member_id) } else { None };
-    let (missing, mut job) = (draft.missing(&image, own.map(|own| &*own.profile.topics)), None);
+    let missing = draft.missing(&image, own.map(|own| &*own.profile.topics));
+    let mut job = None;
     if !missing.is_empty() {
         // Shorten the heartbeat interval, so that the member gets its partitions soon after their state is initialized. The
         // interval doubles for as long as the job runs.
@@ -194,8 +196,9 @@ fn check_member(
     step: &GroupStep,
     request: &ShareGroupHeartbeatRequest,
 ) -> Result<Option<Arc<ShareMember>>, Refusal> {
-    let (id, epoch, limit) =
-        (&request.member_id, request.member_epoch, step.settings.share.max_size);
+    let id = &request.member_id;
+    let epoch = request.member_epoch;
+    let limit = step.settings.share.max_size;
     let (code, message) = match draft.group.members.get(id) {
         Some(member)
             if [LEAVE_EPOCH, 0, member.current.epoch, member.current.previous_epoch]

@@ -102,7 +102,8 @@ fn current(value: ShareGroupCurrentMemberAssignmentValue) -> ShareAssignment {
 }
 
 fn topics(value: ShareGroupStatePartitionMetadataValue) -> Arc<StatefulTopics> {
-    let (initializing, initialized) = (&value.initializing_topics, &value.initialized_topics);
+    let initializing = &value.initializing_topics;
+    let initialized = &value.initialized_topics;
     let names = initializing.iter().chain(initialized).map(|t| (t.topic_id, t.topic_name.detach()));
     let names =
         names.chain(value.deleting_topics.iter().map(|t| (t.topic_id, t.topic_name.detach())));

@@ -21,7 +21,8 @@ pub(super) fn all(
     let others = group.members.values().filter(|member| member.member_id != asking);
     let entries = others.chain(group.members.get(asking)).filter_map(|member| {
         let endpoint = member.profile.user_endpoint.as_ref()?;
-        let (host, port) = (endpoint.host.clone(), endpoint.port);
+        let host = endpoint.host.clone();
+        let port = endpoint.port;
         Some(EndpointToPartitions {
             user_endpoint: Endpoint { host, port, ..Default::default() },
             active_partitions: partitions(member, TaskRole::Active, topology, image),

@@ -48,7 +48,8 @@ pub(super) fn heartbeat(
         _ => stay(groups, hard, step, beat),
     });
     handled.unwrap_or_else(|refusal| {
-        let (error_code, error_message) = (refusal.code.code(), Some(shortened(&refusal.message)));
+        let error_code = refusal.code.code();
+        let error_message = Some(shortened(&refusal.message));
         (StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() }, vec![])
     })
 }
@@ -60,7 +61,8 @@ fn stay(
     beat: &StreamsHeartbeat,
 ) -> Result<HeartbeatOutcome, GroupRefusal> {
     let StreamsHeartbeat { options, request, .. } = beat;
-    let (image, member_id) = (Arc::clone(&groups.image), &request.member_id);
+    let image = Arc::clone(&groups.image);
+    let member_id = &request.member_id;
     let reported = task::reported(request);
     let (mut draft, before) = if request.member_epoch == 0 {
         let mut draft = StreamsDraft::open_or_create(groups, hard, &request.group_id)?;
@@ -202,7 +204,8 @@ impl StreamsDraft {
             let status_detail = shortened(text);
             statuses.push(Status { status_code, status_detail, ..Default::default() });
         };
-        let (own, current) = (member.profile.topology_epoch, topology.epoch);
+        let own = member.profile.topology_epoch;
+        let current = topology.epoch;
         if own < current {
             let text = format!(
                 "The member's topology epoch {own} is behind the group's topology epoch {current}."

@@ -16,7 +16,8 @@ impl StreamsDraft {
         &self,
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<Arc<StreamsMember>, GroupRefusal> {
-        let (member_id, instance_id) = (&request.member_id, request.instance_id.as_ref());
+        let member_id = &request.member_id;
+        let instance_id = request.instance_id.as_ref();
         let instance =
             instance_id.map(|id| (id, self.group.static_member(id).map(|one| &one.member_id)));
         identified(&self.group_id, member_id, instance, self.group.members.get(member_id))

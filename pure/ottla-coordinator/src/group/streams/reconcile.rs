@@ -50,7 +50,8 @@ pub(super) fn next(
 /// Returns the tasks that stay, and those that the member must give up. A task that only changes its role stays, so that the client
 /// keeps its state. An active task becomes a standby at once. A standby stays one until the task's active owner has released it.
 fn give_up(assigned: &HeldTasks, target: &TaskRoles) -> (HeldTasks, HeldTasks) {
-    let (mut kept, mut revoking) = (HeldTasks::new(), HeldTasks::new());
+    let mut kept = HeldTasks::new();
+    let mut revoking = HeldTasks::new();
     for (task, held) in assigned {
         let next = target.get(task).map(|role| match role {
             TaskRole::Active => *held,

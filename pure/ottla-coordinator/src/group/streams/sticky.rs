@@ -81,7 +81,8 @@ impl ProcessLoad {
 impl<'a> StickyAssignment<'a> {
     fn new(members: &[AssignorMember], tasks: &'a [(TaskKey, bool)]) -> Self {
         let position = |task: &TaskKey| tasks.binary_search_by(|(other, _)| other.cmp(task)).ok();
-        let (mut positions, mut process_of) = (BTreeMap::new(), Vec::new());
+        let mut positions = BTreeMap::new();
+        let mut process_of = Vec::new();
         let mut processes: Vec<ProcessLoad> = Vec::new();
         let mut former = vec![Vec::new(); tasks.len()];
         let mut stored = vec![BTreeSet::new(); tasks.len()];
@@ -118,7 +119,8 @@ impl<'a> StickyAssignment<'a> {
     fn assign_role(&mut self, tasks: &[usize], copies: usize, role: TaskRole) {
         let given: usize = self.shares.iter().map(TaskRoles::len).sum();
         let open: usize = tasks.iter().map(|task| copies - self.holders[*task].len()).sum();
-        let (total, members) = (given + open, self.shares.len());
+        let total = given + open;
+        let members = self.shares.len();
         self.quota = total / members;
         let above = self.shares.iter().filter(|share| share.len() > self.quota).count();
         self.extras = (total % members).saturating_sub(above);
@@ -160,7 +162,8 @@ impl<'a> StickyAssignment<'a> {
     }
 
     fn give(&mut self, task: usize, member: usize, role: TaskRole) {
-        let (count, position) = (self.shares[member].len(), self.process_of[member]);
+        let count = self.shares[member].len();
+        let position = self.process_of[member];
         if count == self.quota {
             self.extras = self.extras.saturating_sub(1);
         }

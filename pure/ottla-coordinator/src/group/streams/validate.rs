@@ -135,7 +135,8 @@ fn check_topology(topology: &Topology) -> Result<(), GroupRefusal> {
     if sizes.map(|size| size.max(1)).sum::<usize>() > TOPICS_MAX {
         return unusable(format!("The copartition groups may name {TOPICS_MAX} topics in all."));
     }
-    let (mut ids, mut readers) = (BTreeSet::new(), BTreeMap::new());
+    let mut ids = BTreeSet::new();
+    let mut readers = BTreeMap::new();
     for part in &topology.subtopologies {
         if !ids.insert(&part.subtopology_id) {
             return unusable(format!("Subtopology {} is listed twice.", part.subtopology_id));

@@ -37,7 +37,8 @@ fn batch(options: BatchOptions, records: &[(i64, Option<&str>, Option<&str>)]) -
     let mut builder = BatchBuilder::new(options);
     for (offset, key, value) in records {
         let headers = [(&b"h"[..], Some(&b"x"[..]))].into_iter();
-        let (key, value) = (key.map(str::as_bytes), value.map(str::as_bytes));
+        let key = key.map(str::as_bytes);
+        let value = value.map(str::as_bytes);
         builder.push_at(*offset, 50 + offset, key, value, headers);
     }
     builder.build()

@@ -21,7 +21,9 @@ fn facts(segments: &[SegmentRecord]) -> LogFacts<'_> {
 #[test]
 fn a_round_ends_before_what_it_must_not_touch() {
     let config = LogConfig { min_compaction_lag_ms: 1500, ..LogConfig::default() };
-    let (lag, none, segments) = (&config, &LogConfig::default(), segments(5));
+    let lag = &config;
+    let none = &LogConfig::default();
+    let segments = segments(5);
     let base = facts(&segments);
     // (facts, configuration, now, (first dirty offset, end, clean bytes, dirty bytes))
     let table = [

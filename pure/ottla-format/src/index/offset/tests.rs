@@ -7,7 +7,8 @@ use super::*;
 fn index() -> impl Strategy<Value = OffsetIndex> {
     prop::collection::vec((1..40i64, 1..9000u64), 0..2000).prop_map(|steps| {
         let mut index = OffsetIndex::new(1000);
-        let (mut offset, mut position) = (999, 0);
+        let mut offset = 999;
+        let mut position = 0;
         for (more, bytes) in steps {
             offset += more;
             position += bytes;

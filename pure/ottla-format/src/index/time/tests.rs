@@ -7,7 +7,8 @@ use super::*;
 fn index() -> impl Strategy<Value = TimeIndex> {
     prop::collection::vec((-5..40i64, 1..50i64), 0..2000).prop_map(|steps| {
         let mut index = TimeIndex::new(1000);
-        let (mut timestamp, mut offset) = (0, 999);
+        let mut timestamp = 0;
+        let mut offset = 999;
         for (later, more) in steps {
             timestamp += later;
             offset += more;

@@ -44,7 +44,8 @@ impl ReadAt for CutFile<'_> {
 fn walked(bytes: &[u8], size: usize, read_bytes: usize) -> (Vec<Bytes>, Vec<Range<i64>>) {
     let source = CutFile { bytes, size: size as u64 };
     let mut walk = CheckedWalk::new(0, 0..2 * BATCHES, EPOCHS.to_vec()).reading(read_bytes);
-    let (mut found, mut lost) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut lost = Vec::new();
     while let Some(part) = walk.next_part(&source).unwrap() {
         match part {
             SegmentPart::Whole(_, batch)
@@ -61,9 +62,11 @@ fn walked(bytes: &[u8], size: usize, read_bytes: usize) -> (Vec<Bytes>, Vec<Rang
 #[test]
 fn a_flipped_bit_costs_at_most_its_batch() {
     let batches = segment();
-    let (whole, size) = (batches.concat(), batches[0].len());
+    let whole = batches.concat();
+    let size = batches[0].len();
     for (byte, bit) in (0..whole.len()).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
-        let (mut bytes, number) = (whole.clone(), byte / size);
+        let mut bytes = whole.clone();
+        let number = byte / size;
         bytes[byte] ^= 1 << bit;
         let mut expected = (batches.clone(), Vec::new());
         if byte % size > MAGIC_AT {
@@ -81,7 +84,8 @@ fn a_flipped_bit_costs_at_most_its_batch() {
 #[test]
 fn zeroes_and_a_missing_end_cost_the_batches_that_they_touch() {
     let batches = segment();
-    let (mut bytes, size) = (batches.concat(), batches[0].len());
+    let mut bytes = batches.concat();
+    let size = batches[0].len();
     bytes[size + 30..2 * size + 30].fill(0);
     let found = walked(&bytes[..5 * size - 1], bytes.len(), 4096);
     assert_eq!(found, (vec![batches[0].clone(), batches[3].clone()], vec![2..6, 8..12]));

@@ -85,7 +85,8 @@ fn errors_of_topic_settings() {
     world.topic("t", 1);
     let before = world.log.len();
     let mut check = |config, expected| assert_eq!(one(&mut world, (2, "t"), config), expected);
-    let (config, request) = (ErrorCode::InvalidConfig, ErrorCode::InvalidRequest);
+    let config = ErrorCode::InvalidConfig;
+    let request = ErrorCode::InvalidRequest;
     let message = "Can't APPEND to key retention.ms because its type is not LIST.";
     check(("retention.ms", APPEND, Some("1")), refusal(config, message));
     let message = "Can't SUBTRACT to key retention.ms because its type is not LIST.";
@@ -161,7 +162,8 @@ fn settings_of_groups_and_client_metrics() {
     let timeout = |value| ("consumer.session.timeout.ms", SET, Some(value));
     assert_eq!(one(&mut world, (32, "g"), timeout("46000")), OK);
     assert_eq!(world.image().configs.group("g")["consumer.session.timeout.ms"], "46000");
-    let (config, request) = (ErrorCode::InvalidConfig, ErrorCode::InvalidRequest);
+    let config = ErrorCode::InvalidConfig;
+    let request = ErrorCode::InvalidRequest;
     let low = "consumer.session.timeout.ms must be greater than or equal to \
                group.consumer.min.session.timeout.ms";
     assert_eq!(one(&mut world, (32, "g"), timeout("1")), refusal(config, low));

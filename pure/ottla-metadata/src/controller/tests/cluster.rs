@@ -88,7 +88,8 @@ impl World {
                 Some(due) if due <= self.now_ms => {}
                 _ => return,
             }
-            let (before, due) = (self.log.len(), self.deadline_ms());
+            let before = self.log.len();
+            let due = self.deadline_ms();
             self.run(ControllerCommand::Tick);
             assert!(
                 before < self.log.len() || due != self.deadline_ms(),

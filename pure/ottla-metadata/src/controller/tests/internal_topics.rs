@@ -78,7 +78,8 @@ fn an_internal_topic_is_deleted_only_if_no_partition_has_a_leader() {
 
 #[test]
 fn the_state_of_share_groups_is_kept_from_retention_and_compaction() {
-    let (mut world, name) = (World::of(1), "__share_group_state");
+    let mut world = World::of(1);
+    let name = "__share_group_state";
     world.topic(name, 2);
     let harmful = [
         (POLICY, Some("compact")),

@@ -49,7 +49,8 @@ fn partitions_without_a_leader_are_named() {
     let mut world = World::cluster_with(2, 1);
     world.topic_on("alone", &[&[1]]);
     log_lines(&mut world);
-    let (broker_id, broker_epoch) = (1, world.epoch_of(1));
+    let broker_id = 1;
+    let broker_epoch = world.epoch_of(1);
     world.run(ControllerCommand::BrokerLost { broker_id, broker_epoch });
     assert_eq!(
         log_lines(&mut world),

@@ -151,8 +151,11 @@ fn emptied(epochs: &[(i32, i64)], end: i64) -> Option<LogExtent> {
 /// election.
 #[test]
 fn a_log_leads_by_itself_only_if_nothing_may_have_replaced_its_end() {
-    let (passed, unsure) = (LogStanding::PassedOver, LogStanding::Unknown);
-    let (long, short, empty) = (of(&[(0, 0)], 4, 4), of(&[(0, 0)], 1, 1), log(-1, 0));
+    let passed = LogStanding::PassedOver;
+    let unsure = LogStanding::Unknown;
+    let long = of(&[(0, 0)], 4, 4);
+    let short = of(&[(0, 0)], 1, 1);
+    let empty = log(-1, 0);
     let rows = [
         ("the unclean winner has less", [with(passed, long), short], (-1, 0)),
         ("it has lost its disk", [with(passed, long), empty], (-1, 0)),
@@ -187,9 +190,12 @@ fn a_log_leads_by_itself_only_if_nothing_may_have_replaced_its_end() {
 /// record is weaker evidence.
 #[test]
 fn elections_since_the_last_record_decide_between_logs_that_differ() {
-    let (passed, unsure) = (LogStanding::PassedOver, LogStanding::Unknown);
-    let (committed, uncommitted) = (of(&[(0, 0), (1, 10)], 11, 11), of(&[(0, 0), (1, 10)], 10, 11));
-    let (led, older) = (of(&[(0, 0), (2, 15)], 10, 15), of(&[(0, 0)], 15, 15));
+    let passed = LogStanding::PassedOver;
+    let unsure = LogStanding::Unknown;
+    let committed = of(&[(0, 0), (1, 10)], 11, 11);
+    let uncommitted = of(&[(0, 0), (1, 10)], 10, 11);
+    let led = of(&[(0, 0), (2, 15)], 10, 15);
+    let older = of(&[(0, 0)], 15, 15);
     let emptied = emptied(&[(1, 10)], 10);
     let rows = [
         ("a commit beats a later leader", [committed, led], (0, 0)),
@@ -212,7 +218,9 @@ fn elections_since_the_last_record_decide_between_logs_that_differ() {
 /// earlier epochs.
 #[test]
 fn the_latest_record_wins_only_with_all_that_others_may_have_committed() {
-    let (first, second, empty) = (&[(0, 0)], &[(0, 0), (1, 10)], log(-1, 0));
+    let first = &[(0, 0)];
+    let second = &[(0, 0), (1, 10)];
+    let empty = log(-1, 0);
     let many = &[(0, 0), (1, 10), (2, 11), (3, 12), (4, 13)];
     let rows = [
         ("the other is a prefix", [of(second, 0, 11), of(first, 5, 10), empty], (0, 0)),

@@ -304,7 +304,8 @@ impl RandomCluster {
                 let find = |image: &MetadataImage| {
                     (**image.topics.partition(id.topic_id, id.partition).unwrap()).clone()
                 };
-                let (was, is) = (find(&before), find(self.checked.image()));
+                let was = find(&before);
+                let is = find(self.checked.image());
                 check_change(&before, &was, &is);
                 let name = &before.topics.by_id(id.topic_id).unwrap().name;
                 let is_allowed =

@@ -116,7 +116,8 @@ fn a_stale_epoch_is_refused() {
     };
     let mut stale = world.heartbeat(1);
     stale.broker_epoch -= 1;
-    let (expected, got) = (world.epoch_of(1), world.epoch_of(1) - 1);
+    let expected = world.epoch_of(1);
+    let got = world.epoch_of(1) - 1;
     assert_eq!(
         refused(&mut world, stale),
         (

@@ -190,7 +190,9 @@ fn granted<'a>(
     patterns: impl IntoIterator<Item = &'a Arc<RulesByPrincipal>>,
     subject: AclSubject<'_>,
 ) -> Option<i32> {
-    let (mut allowed, mut denied, mut is_found) = (0, 0, false);
+    let mut allowed = 0;
+    let mut denied = 0;
+    let mut is_found = false;
     for pattern in patterns {
         is_found = true;
         for principal in [subject.principal, ALL_USERS.as_bytes()] {

@@ -120,7 +120,8 @@ struct Lz4FrameHead {
 impl Lz4FrameHead {
     fn parse(bytes: &[u8]) -> Option<Lz4FrameHead> {
         let start = header_size(bytes)?;
-        let (flags, sizes) = (bytes[4], *bytes.get(5)?);
+        let flags = bytes[4];
+        let sizes = *bytes.get(5)?;
         let is_known = flags >> VERSION_SHIFT == 1 && flags & UNREADABLE == 0;
         // The values 4 to 7 mean 64 KiB to 4 MiB. All other bits are reserved and must be 0.
         let block_max = match sizes {

@@ -203,7 +203,8 @@ fn a_full_lz4_block_may_end_with_one_literal() {
 #[test]
 fn linked_lz4_blocks_can_be_unpacked() {
     let text: Vec<u8> = (0..30_000u32).flat_map(|i| (i * i).to_le_bytes()).collect();
-    let (first, second) = (&text[..65_536], &text[10_000..40_000]);
+    let first = &text[..65_536];
+    let second = &text[10_000..40_000];
     let mut frame = compress(Compression::Lz4, None, b"").expect("compresses").to_vec();
     // The flags hold only the version, blocks may have 256 KiB, and the end mark is removed.
     (frame[4], frame[5]) = (0x40, 0x50);

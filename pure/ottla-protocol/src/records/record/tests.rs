@@ -32,7 +32,8 @@ proptest! {
     fn both_readers_agree(
         record in record(), change in any::<(prop::sample::Index, u8)>(), cut in 0_usize..4,
     ) {
-        let (place, byte) = (change.0.index(record.len()), change.1);
+        let place = change.0.index(record.len());
+        let byte = change.1;
         let mut changed = record.clone();
         changed[place] = byte;
         for bytes in [&record[..], &changed, &record[..record.len() - cut]] {

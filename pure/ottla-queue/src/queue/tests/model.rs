@@ -104,7 +104,8 @@ impl QueueModel {
     }
 
     fn deliverable(&self) -> Vec<i64> {
-        let (mut keys, now_ms) = (BTreeSet::new(), self.bench.now_ms);
+        let mut keys = BTreeSet::new();
+        let now_ms = self.bench.now_ms;
         let unfinished =
             (0..).zip(&self.records).filter(|(_, record)| record.state != ModelState::Done);
         let deliverable = unfinished.filter(|(_, record)| {
@@ -153,7 +154,8 @@ impl QueueModel {
             is_own
         );
         for offset in (first..=first + more).filter(|_| is_own) {
-            let (lock, record) = (self.lock_at(offset), &mut self.records[offset as usize]);
+            let lock = self.lock_at(offset);
+            let record = &mut self.records[offset as usize];
             let is_final = kind != RELEASE || record.count >= self.rules.delivery_limit;
             record.state = match kind {
                 RENEW => {
@@ -232,8 +234,8 @@ impl QueueModel {
             QueueEvent::Produce(records) => {
                 let mut batch = Vec::new();
                 for (key, delay_ms) in records {
-                    let (due_ms, state) =
-                        (self.bench.now_ms + delay_ms, ModelState::Open { from_ms: 0 });
+                    let due_ms = self.bench.now_ms + delay_ms;
+                    let state = ModelState::Open { from_ms: 0 };
                     batch.push((key.map(|key| ["a", "b", "c"][key]), Some(due_ms.to_string())));
                     self.records.push(ModelRecord { key, due_ms, count: 0, state, stored: (0, 0) });
                 }

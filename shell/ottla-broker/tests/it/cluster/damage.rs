@@ -98,7 +98,8 @@ impl<'a> Trial<'a> {
     }
 
     async fn write(&mut self, count: i64) {
-        let (deadline, end) = (self.cluster.client.now() + FORMING_MAX, self.end + count);
+        let deadline = self.cluster.client.now() + FORMING_MAX;
+        let end = self.end + count;
         while self.end < end {
             assert!(
                 self.cluster.client.now() < deadline,
@@ -139,7 +140,8 @@ impl<'a> Trial<'a> {
 
     /// Waits until the cluster is healthy, or only reports records that no replica has. Returns the reported problems.
     async fn settle(&self) -> Vec<String> {
-        let (admin, deadline) = (self.admin(), self.cluster.client.now() + FORMING_MAX);
+        let admin = self.admin();
+        let deadline = self.cluster.client.now() + FORMING_MAX;
         loop {
             let problems = admin.cluster_status().await.map(|status| status.problems());
             let is_loss = |one: &ottla_client::admin::ClusterProblem| {
@@ -166,8 +168,9 @@ impl<'a> Trial<'a> {
     /// The offsets that a replica serves. Checks that each record has the right value.
     async fn offsets_of(&self, at: usize) -> BTreeSet<i64> {
         let mut client = self.cluster.connect(self.nodes[at].as_ref().unwrap()).await;
-        let (mut found, mut next, deadline) =
-            (BTreeSet::new(), 0, self.cluster.client.now() + SCRUBBED);
+        let mut found = BTreeSet::new();
+        let mut next = 0;
+        let deadline = self.cluster.client.now() + SCRUBBED;
         while next < self.end {
             let wanted = FetchPartition {
                 fetch_offset: next,
@@ -266,7 +269,8 @@ impl<'a> Trial<'a> {
     async fn fix(&mut self, at: usize, cell: Cell, backup: &SimDisk) -> &'static str {
         self.halt(at, Moment::Killed).await;
         assert_eq!(self.nodes.len(), 1, "a node of a cluster needs no person");
-        let (disk, root) = (self.cluster.sim.disk(NAMES[at]), Path::new("/data"));
+        let disk = self.cluster.sim.disk(NAMES[at]);
+        let root = Path::new("/data");
         disk.clear_faults();
         let fix = match cell.file {
             DamagedFile::WriteAheadLog => {
@@ -343,7 +347,8 @@ fn each_kind_of_damage_is_repaired_reported_or_fixable() {
             text == "all" || text.split(',').all(|word| format!("{cell:?}").contains(word))
         }
     };
-    let (mut counts, mut failed) = (BTreeMap::<_, usize>::new(), Vec::new());
+    let mut counts = BTreeMap::<_, usize>::new();
+    let mut failed = Vec::new();
     for (number, cell) in Cell::all().enumerate().filter(is_wanted) {
         let nodes = if cell.place == DamagedPlace::OnlyCopy { 1 } else { 3 };
         let walked = std::panic::catch_unwind(|| {

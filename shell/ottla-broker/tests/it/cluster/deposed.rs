@@ -26,7 +26,8 @@ fn a_lower_min_insync_replicas_commits_nothing_on_a_deposed_leader() {
         let broker_ids = vec![DEPOSED, SUCCESSOR];
         request.topics[0].assignments =
             vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
-        let (name, value) = ("min.insync.replicas".into(), Some("2".into()));
+        let name = "min.insync.replicas".into();
+        let value = Some("2".into());
         request.topics[0].configs =
             vec![CreatableTopicConfig { name, value, ..Default::default() }];
         let mut admin = client_of(cluster, SUCCESSOR).await;

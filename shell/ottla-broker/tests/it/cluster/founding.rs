@@ -233,7 +233,8 @@ fn an_empty_voter_with_a_list_of_one_does_not_begin_beside_its_bootstrap_servers
         let [first, second] = [0, 1].map(|at| cluster.controller_address(at).to_string());
         let list = format!("1@{first}");
         let _running = cluster.try_start(0, &[("controller.quorum.voters", &list)]).await.unwrap();
-        let (list, servers) = (format!("2@{second}"), format!("{first},{second}"));
+        let list = format!("2@{second}");
+        let servers = format!("{first},{second}");
         let both = [
             ("controller.quorum.voters", &*list),
             ("controller.quorum.bootstrap.servers", &servers),

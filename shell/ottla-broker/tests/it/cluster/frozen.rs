@@ -111,7 +111,8 @@ fn a_frozen_broker_delays_no_markers_of_others() {
         assert_eq!(found.error_code, 0);
         let coordinator = place_of(found.node_id);
         let others: Vec<usize> = (0..3).filter(|at| *at != coordinator).collect();
-        let (frozen, healthy) = (others[0], others[1]);
+        let frozen = others[0];
+        let healthy = others[1];
         let partitions = [frozen, healthy].map(|at| (led(at), &nodes[at]));
         let end = begin(cluster, &nodes[coordinator], &partitions).await;
 
@@ -135,7 +136,8 @@ fn producers_without_a_controller_retry() {
         let nodes = start(cluster).await;
         cluster.kill(1);
         cluster.kill(2);
-        let (request, mut clients) = (new_producer(None), Vec::new());
+        let request = new_producer(None);
+        let mut clients = Vec::new();
         for _ in 0..5 {
             let mut client = cluster.connect(&nodes[0]).await;
             let id = client.post(4, &request).await;

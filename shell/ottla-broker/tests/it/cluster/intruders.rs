@@ -9,7 +9,8 @@ const ONE_AND_TWO: [&str; 3] = ["controller", "broker", "broker"];
 #[test]
 fn a_second_broker_with_the_same_id_is_rejected() {
     Cluster::new(31, &ONE_AND_TWO).run(async |cluster| {
-        let (controller, broker) = (cluster.begin(0, &[]), cluster.begin(1, &[]));
+        let controller = cluster.begin(0, &[]);
+        let broker = cluster.begin(1, &[]);
         let _controller = controller.await.unwrap().unwrap_or_else(|error| panic!("{error}"));
         let broker = broker.await.unwrap().unwrap_or_else(|error| panic!("{error}"));
         let second = [("node.id", "2"), ("initial.broker.registration.timeout.ms", "20000")];
@@ -26,7 +27,8 @@ fn a_second_broker_with_the_same_id_is_rejected() {
 #[test]
 fn a_start_waits_for_a_long_session_of_the_previous_process() {
     Cluster::new(36, &ONE_AND_TWO).run(async |cluster| {
-        let (controller, broker) = (cluster.begin(0, &[]), cluster.begin(1, &[]));
+        let controller = cluster.begin(0, &[]);
+        let broker = cluster.begin(1, &[]);
         let _controller = controller.await.unwrap().unwrap_or_else(|error| panic!("{error}"));
         let broker = broker.await.unwrap().unwrap_or_else(|error| panic!("{error}"));
         let second = cluster.begin(2, &[("node.id", "2")]);
@@ -40,7 +42,8 @@ fn a_start_waits_for_a_long_session_of_the_previous_process() {
 #[test]
 fn a_broker_of_another_cluster_is_rejected() {
     Cluster::new(32, &ONE_AND_TWO).run(async |cluster| {
-        let (controller, broker) = (cluster.begin(0, &[]), cluster.begin(1, &[]));
+        let controller = cluster.begin(0, &[]);
+        let broker = cluster.begin(1, &[]);
         let _controller = controller.await.unwrap().unwrap_or_else(|error| panic!("{error}"));
         let broker = broker.await.unwrap().unwrap_or_else(|error| panic!("{error}"));
         let other = [("ottla.cluster.id", "MkU3OEVBNTcwNTJENDM2Qg")];

@@ -195,10 +195,13 @@ fn an_earlier_removal_deletes_no_folder_that_was_put_back() {
         create_on(cluster, &[OLD]).await;
         nodes.remove(index_of(OLD)).broker.shutdown().await;
         kill(cluster, OLD);
-        let (disk, folder) = (cluster.sim.disk("n2"), Path::new("/data/t-0"));
+        let disk = cluster.sim.disk("n2");
+        let folder = Path::new("/data/t-0");
         let read = |name| disk.read_file(&folder.join(name), 1 << 20).unwrap();
-        let (segment, owner) = ("00000000000000000000.log", "partition.metadata");
-        let (records, text) = (read(segment), String::from_utf8(read(owner)).unwrap());
+        let segment = "00000000000000000000.log";
+        let owner = "partition.metadata";
+        let records = read(segment);
+        let text = String::from_utf8(read(owner)).unwrap();
         let node = cluster.start_one(index_of(OLD)).await;
         until(cluster, OLD, OLD, 1).await;
         move_to_new(cluster).await;

@@ -517,8 +517,8 @@ fn a_node_gives_up_its_metadata_and_keeps_its_partitions() {
             cluster.create_on(&nodes[at], TOPIC, &[at as i32 + 1]).await;
             assert_eq!(cluster.write_as_new_producer(&nodes[at]).await.1, 0);
             cluster.halt(at);
-            let (env, folder) =
-                (cluster.machines[at].env(), Path::new("/data/__cluster_metadata-0"));
+            let env = cluster.machines[at].env();
+            let folder = Path::new("/data/__cluster_metadata-0");
             env.disk().remove_dir_all(folder).unwrap();
             let give_up = async |env, config| give_up_metadata(&env, &config).map(drop);
             assert_eq!(cluster.on_machine(at, give_up).await, Ok(()));
@@ -548,7 +548,8 @@ fn a_voter_that_gave_up_its_metadata_gives_no_vote() {
             cluster.halt(1);
             let give_up = async |env, config| give_up_metadata(&env, &config).map(drop);
             assert_eq!(cluster.on_machine(1, give_up).await, Ok(()));
-            let (_second, mut third) = (cluster.begin(1, &[]), cluster.begin(2, &[]));
+            let _second = cluster.begin(1, &[]);
+            let mut third = cluster.begin(2, &[]);
             assert!(cluster.client.timeout(Duration::from_secs(15), &mut third).await.is_err());
             let first = cluster.start_these(&[0], &[]).await;
             cluster.until_led(&first[0], 1).await;

@@ -102,7 +102,8 @@ fn a_broker_with_an_empty_disk_names_the_fix() {
         cluster.kill(0);
         cluster.revive(0);
         let empty = cluster.try_start(0, &[("log.dirs", "/empty")]).await.unwrap();
-        let (monitor, admin) = (empty.broker.monitor(), cluster.admin_at(0));
+        let monitor = empty.broker.monitor();
+        let admin = cluster.admin_at(0);
         let reason = monitor.check_synced().unwrap_err();
         assert!(
             reason.starts_with("2 partitions") && reason.contains("elect --unclean"),

@@ -26,7 +26,8 @@ fn all_nodes_stop_at_once_in_a_few_seconds() {
             for node in nodes {
                 let pause = Duration::from_millis(cluster.sim.random_below(1 + seed / 3 * 40));
                 let mut client = Client::try_open(&cluster.client, node.address).await.ok();
-                let (env, (sender, stopped)) = (node.env.clone(), oneshot::channel());
+                let env = node.env.clone();
+                let (sender, stopped) = oneshot::channel();
                 let clock = cluster.client.clone();
                 cluster.client.spawn("producer", async move {
                     let records = batch(BatchOptions::default(), &["v"]);

@@ -43,8 +43,8 @@ impl Storm<'_> {
     async fn cause_failure(&mut self) {
         let running_nodes = self.running_nodes();
         let at = self.random_below(3);
-        let (one, other) =
-            (self.cluster.machines[at].name(), self.cluster.machines[(at + 1) % 3].name());
+        let one = self.cluster.machines[at].name();
+        let other = self.cluster.machines[(at + 1) % 3].name();
         match self.random_below(7) {
             0 if running_nodes.contains(&at) => {
                 self.cluster.kill(at);
@@ -147,7 +147,8 @@ fn storm(seed: u64) {
     Cluster::combined(seed).run(async |cluster| {
         let nodes = cluster.start().await;
         let states = nodes.into_iter().map(|node| State::Up(Box::new(node))).collect();
-        let (acknowledged, unsure) = (BTreeSet::new(), BTreeSet::new());
+        let acknowledged = BTreeSet::new();
+        let unsure = BTreeSet::new();
         let mut storm = Storm { cluster, states, acknowledged, unsure, topic_count: 0 };
         for _ in 0..8 {
             storm.cause_failure().await;

@@ -78,7 +78,8 @@ impl Committer {
         assert_eq!(answer.error_code, 0);
         let groups = cluster.connect(&nodes[group_node]).await;
         let markers = cluster.connect(&nodes[group_node]).await;
-        let (producer_id, epoch) = (answer.producer_id, answer.producer_epoch);
+        let producer_id = answer.producer_id;
+        let epoch = answer.producer_epoch;
         Committer { id, producer_id, epoch, transactions, groups, markers }
     }
 
@@ -206,10 +207,13 @@ fn commit_error(answer: &TxnOffsetCommitResponse) -> ErrorCode {
 fn late_offsets_do_not_stay_open() {
     Cluster::combined(44).run(async |cluster| {
         let (_nodes, mut committer) = start(cluster).await;
-        let (mut accepted, mut refused, mut expected) = (0, 0, -1);
+        let mut accepted = 0;
+        let mut refused = 0;
+        let mut expected = -1;
         for round in 0..ROUNDS {
             committer.add_offsets().await;
-            let (offsets, end) = (committer.commit_request(round), committer.end_request(true));
+            let offsets = committer.commit_request(round);
+            let end = committer.end_request(true);
             let asked = committer.groups.post(3, &offsets).await;
             // End the transaction a little later in each round, so that the end races with every step of the offset commit.
             cluster.client.sleep(STEP * u32::try_from(round).unwrap()).await;
@@ -262,7 +266,8 @@ fn a_marker_during_verification_causes_a_retry() {
 
 /// Sets how many replicas of `__consumer_offsets` must be in sync for a marker.
 async fn require_replicas(client: &mut Client<SimEnv>, count: &'static str) {
-    let (name, value) = (Str::from("min.insync.replicas"), Some(Str::from(count)));
+    let name = Str::from("min.insync.replicas");
+    let value = Some(Str::from(count));
     let resource = AlterConfigsResource {
         resource_type: ResourceType::Topic.code(),
         resource_name: Str::from("__consumer_offsets"),
@@ -305,7 +310,8 @@ fn a_moved_coordinator_ends_no_later_transaction() {
                 partitions: vec![0, 1, 2],
                 ..Default::default()
             };
-            let (path, topics) = (Str::from(path), vec![topic]);
+            let path = Str::from(path);
+            let topics = vec![topic];
             let dirs = vec![AlterReplicaLogDir { path, topics, ..Default::default() }];
             let request = AlterReplicaLogDirsRequest { dirs, ..Default::default() };
             committer.transactions.call(2, &request).await;

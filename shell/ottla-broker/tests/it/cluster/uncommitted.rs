@@ -52,7 +52,8 @@ impl<'a> Stage<'a> {
         };
         let answer = cluster.connect(&nodes[coordinator]).await.call(4, &init).await;
         assert_eq!(answer.error_code, 0);
-        let (producer_id, epoch) = (answer.producer_id, answer.producer_epoch);
+        let producer_id = answer.producer_id;
+        let epoch = answer.producer_epoch;
         Self { cluster, nodes, coordinator, other: coordinator % 3 + 1, producer_id, epoch }
     }
 
@@ -193,7 +194,8 @@ fn markers_wait_until_the_decision_is_committed() {
 fn a_partition_without_a_leader_gets_its_marker_later() {
     Cluster::new(4, &ROLES).run(async |cluster| {
         let mut stage = Stage::start(cluster).await;
-        let (coordinator, other) = (stage.coordinator, stage.other);
+        let coordinator = stage.coordinator;
+        let other = stage.other;
         stage.create_on(&[other]).await;
         stage.add_partition().await;
         cluster.kill(other);

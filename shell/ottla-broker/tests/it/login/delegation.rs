@@ -42,7 +42,8 @@ fn a_token_that_ends_during_a_login_is_refused_and_swept() {
         let node =
             start(&place, &[(SECRET, "s"), ("delegation.token.expiry.check.interval.ms", "60000")])
                 .await;
-        let (admin, life) = (as_bob(&node).await, Duration::from_secs(10));
+        let admin = as_bob(&node).await;
+        let life = Duration::from_secs(10);
         let short = admin.create_token(None, &[], Some(life)).await.unwrap();
         let long = admin.create_token(None, &["ann".into()], None).await.unwrap();
         let mut session = log_in(&node, &short, async {}).await.unwrap();
@@ -95,7 +96,8 @@ fn an_open_connection_gets_no_token_once_its_password_is_gone() {
     for is_deleted in [true, false] {
         on_sim(async |place| {
             let node = start(&place, &[(SECRET, "s")]).await;
-            let (bob, name) = (as_bob(&node).await, Str::from("eve"));
+            let bob = as_bob(&node).await;
+            let name = Str::from("eve");
             bob.set_password(&name, "e").await.unwrap();
             let options = ClientOptions::new(&node.broker.local_addrs()[1].1.to_string());
             let login = Login {

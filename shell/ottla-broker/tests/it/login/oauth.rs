@@ -218,8 +218,8 @@ fn keys_may_stand_behind_a_redirect_and_tokens_may_be_large() {
         }
         let huge = TokenLogin::Bearer(BearerLogin::from_fn(|| "x".repeat(600 << 10)));
         let address = node.broker.local_addrs()[1].1.to_string();
-        let (options, security) =
-            (ClientOptions::new(&address), ClientSecurity::default().with_token(huge));
+        let options = ClientOptions::new(&address);
+        let security = ClientSecurity::default().with_token(huge);
         let error =
             Connection::open_with(&node.env, &address, &options, &security).await.err().unwrap();
         assert!(matches!(error, ottla_client::Error::Disconnected { .. }), "{error}");

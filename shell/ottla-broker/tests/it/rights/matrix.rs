@@ -97,7 +97,8 @@ impl<E: Env> Matrix<E> {
     async fn try_api(&mut self, api: &Value, samples: &[Value], is_controller: bool) {
         let number = |value: &Value| value.as_i64().map(|number| i16::try_from(number).unwrap());
         let key = ApiKey::from_i16(number(&api["apiKey"]).unwrap()).unwrap();
-        let (min, max) = (number(&api["minVersion"]).unwrap(), number(&api["maxVersion"]).unwrap());
+        let min = number(&api["minVersion"]).unwrap();
+        let max = number(&api["maxVersion"]).unwrap();
         let fits =
             |sample: &&Value| sample["api"] == key.name() && sample["controller"] != !is_controller;
         let mut samples: Vec<Value> = samples.iter().filter(fits).cloned().collect();

@@ -48,7 +48,8 @@ impl<E: Env> Client<E> {
 
 /// Calls `step` repeatedly, and checks that the amounts that it returns add up to about `limit` per second.
 async fn assert_rate(env: &impl Env, limit: f64, mut step: impl AsyncFnMut() -> usize) {
-    let (began, mut sum) = (env.now(), 0);
+    let began = env.now();
+    let mut sum = 0;
     while env.now() - began < Duration::from_secs(SECONDS.into()) {
         sum += step().await;
         assert!((sum as f64) < 2.0 * limit * f64::from(SECONDS), "nothing limits the client");
@@ -61,7 +62,8 @@ async fn assert_rate(env: &impl Env, limit: f64, mut step: impl AsyncFnMut() -> 
 fn producers_and_consumers_get_their_byte_rates() {
     on_sim(async |place| {
         let node = place.start(&[]).await;
-        let (mut client, mut other) = (node.connect().await, node.connect().await);
+        let mut client = node.connect().await;
+        let mut other = node.connect().await;
         client.create("t").await;
         client.limit("user", "producer_byte_rate", 20_000.0).await;
         client.limit("client-id", "consumer_byte_rate", 50_000.0).await;

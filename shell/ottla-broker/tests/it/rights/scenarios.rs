@@ -20,7 +20,8 @@ const NO_ERRORS: [i64; 0] = [];
 fn a_denied_topic_is_not_betrayed() {
     on_sim(async |place| {
         let (_node, Stage { mut admin, mut client, .. }) = Stage::start(&place).await;
-        let (orders, id) = (admin.create("orders").await, admin.create("secret").await);
+        let orders = admin.create("orders").await;
+        let id = admin.create("secret").await;
         admin
             .grant(&[
                 (Allow, Read, Topic),

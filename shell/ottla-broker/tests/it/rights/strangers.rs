@@ -30,7 +30,8 @@ fn a_login_is_limited_in_time_and_in_requests() {
     on_sim(async |place| {
         let (_node, mut stage) = Stage::start(&place).await;
         for (pause, expected) in [(0, 16), (7, 5)] {
-            let (mut client, mut answers) = (stranger(&place).await, 0);
+            let mut client = stranger(&place).await;
+            let mut answers = 0;
             while answers < 99 && client.try_call(0, &ApiVersionsRequest::default()).await.is_some()
             {
                 answers += 1;
@@ -79,7 +80,8 @@ fn a_byte_now_and_then_does_not_keep_memory() {
     on_sim(async |place| {
         let node = place.start(&[("ottla.memory.budget", "4194304")]).await;
         for _ in 0..20 {
-            let (mut client, env) = (node.connect().await, place.env.clone());
+            let mut client = node.connect().await;
+            let env = place.env.clone();
             client.send(&[&60_000_i32.to_be_bytes()[..], &[0; 50_000]].concat()).await;
             place.env.spawn("trickle", async move {
                 loop {

@@ -187,7 +187,8 @@ fn uploads_wait_at_a_loss_until_it_is_accepted() {
             site.create(&[]).await;
             site.write(18).await;
             site.stop(0).await;
-            let (segment, first) = (&site.segments(0)[number], 4 * number as i64);
+            let segment = &site.segments(0)[number];
+            let first = 4 * number as i64;
             match is_missing {
                 true => site.disk(0).remove_file(segment).unwrap(),
                 false => site.disk(0).flip_bit(segment, 1_000, 3).unwrap(),
@@ -242,7 +243,8 @@ fn a_missing_or_damaged_object_is_an_error_and_a_finding() {
             site.create(&[TIERED, EVICT_ALL]).await;
             site.write(12).await;
             site.until_evicted(12).await;
-            let (name, bucket) = (site.objects().remove(1).0, &site.store.bucket);
+            let name = site.objects().remove(1).0;
+            let bucket = &site.store.bucket;
             let intact = bucket.objects()[&name].clone();
             if let Some(at) = flipped {
                 let mut damaged = intact.to_vec();

@@ -83,7 +83,8 @@ fn each_offset_of_a_once_compacted_log_gives_the_next_record() {
 fn an_object_knows_the_transactions_that_are_aborted_in_later_ones() {
     on_site(ONE, &[], async |site| {
         site.create(&[TIERED, EVICT_ALL]).await;
-        let (mut writer, value) = (Writer::begin(site.node(0), OLDER).await, "v".repeat(500));
+        let mut writer = Writer::begin(site.node(0), OLDER).await;
+        let value = "v".repeat(500);
         for (count, commits) in [(1, true), (11, false), (8, true)] {
             for _ in 0..count {
                 writer.write(&value).await;
@@ -153,7 +154,8 @@ fn a_failed_download_is_an_error_to_retry() {
 fn a_hundred_cold_partitions_share_a_fetch_with_a_hot_one() {
     on_site(ONE, &[], async |site| {
         site.create_on(vec![vec![1]; 101], &[TIERED, ("local.retention.ms", "60000")]).await;
-        let (mut client, value) = (site.node(0).connect().await, "v".repeat(500));
+        let mut client = site.node(0).connect().await;
+        let value = "v".repeat(500);
         for index in 1..=100 {
             let mut builder = BatchBuilder::new(BatchOptions::default());
             builder.push(
@@ -177,7 +179,8 @@ fn a_hundred_cold_partitions_share_a_fetch_with_a_hot_one() {
             .map(|partition| FetchPartition { partition, ..wanted.clone() })
             .collect();
         site.store.set(CallOutcome::Slow(Duration::from_millis(300)));
-        let (began, mut rounds) = (site.cluster.client.now(), Vec::new());
+        let began = site.cluster.client.now();
+        let mut rounds = Vec::new();
         while !request.topics[0].partitions.is_empty() {
             let mut served = client.call(12, &request).await.responses.remove(0).partitions;
             served.retain(|one| !values(one).is_empty());
@@ -277,7 +280,8 @@ fn a_queue_and_its_dead_letters_read_the_tier() {
         let copies = ("errors.deadletterqueue.copy.record.enable", "true");
         queues::configure(site.node(0), &[queues::EARLIEST, letters, copies]).await;
         queues::join(std::slice::from_ref(site.node(0))).await;
-        let (mut worker, mut held) = (QueueWorker::new(site.node(0), "ann").await, Vec::new());
+        let mut worker = QueueWorker::new(site.node(0), "ann").await;
+        let mut held = Vec::new();
         site.until("the worker has all records", async || {
             held.extend(
                 worker.fetch(&[]).await.into_iter().flat_map(|(first, last, _)| first..=last),

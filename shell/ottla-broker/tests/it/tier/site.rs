@@ -78,7 +78,8 @@ pub(super) fn on_site(
             ottla_on_sim::attach_tier(&mut node.broker, Arc::new(store.clone()));
         }
         cluster.until_live(&nodes[0], &[1, 2, 3][..roles.len()]).await;
-        let (nodes, settings) = (nodes.into_iter().map(Some).collect(), settings.to_vec());
+        let nodes = nodes.into_iter().map(Some).collect();
+        let settings = settings.to_vec();
         let mut site =
             TierSite { cluster, store, nodes, settings, topic: "t", written: Vec::new() };
         scenario(&mut site).await;
@@ -140,7 +141,8 @@ impl TierSite<'_> {
     }
 
     pub(super) async fn metric(&self, at: usize, name: &str) -> f64 {
-        let (monitor, mut page) = (self.node(at).broker.monitor(), Vec::new());
+        let monitor = self.node(at).broker.monitor();
+        let mut page = Vec::new();
         monitor.node_page(PageOptions::default(), &mut |piece| page.extend(piece)).await;
         let page = String::from_utf8(page).unwrap();
         let line = page.lines().find(|line| line.starts_with(name)).unwrap();
@@ -211,7 +213,8 @@ impl TierSite<'_> {
         let set = |(key, value): &(&str, &str)| {
             ConfigChange::Set(Str::copy_from(key), Str::copy_from(value))
         };
-        let (topic, changes) = (Resource::Topic(self.topic.into()), configs.iter().map(set));
+        let topic = Resource::Topic(self.topic.into());
+        let changes = configs.iter().map(set);
         let changed = self.admin().alter_configs(&topic, &changes.collect::<Vec<_>>(), false).await;
         changed.map_err(|error| error.code())
     }
@@ -370,7 +373,8 @@ impl TierSite<'_> {
 
 /// The offsets and values in a response, without markers.
 pub(super) fn values(answer: &PartitionData) -> Vec<(i64, Bytes)> {
-    let (bytes, mut found) = (answer.records.clone().unwrap_or_default(), Vec::new());
+    let bytes = answer.records.clone().unwrap_or_default();
+    let mut found = Vec::new();
     for (header, batch) in batches(&bytes).map_while(Result::ok) {
         header.verify_crc(&batch).unwrap();
         let read = records(&header, &batch, 0).unwrap().map(Result::unwrap);

@@ -52,7 +52,8 @@ impl RuledStore {
     pub(super) fn new(sim: &Sim, machine: &str) -> RuledStore {
         let env = sim.node(machine);
         let rule: StoreRule = Box::new(|_| CallOutcome::Works);
-        let (bucket, rule) = (SimStore::new(env.clone()), Arc::new(Mutex::new(rule)));
+        let bucket = SimStore::new(env.clone());
+        let rule = Arc::new(Mutex::new(rule));
         RuledStore { bucket, env, requests: Arc::default(), rule }
     }
 

@@ -98,7 +98,8 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     let (first, cluster_id, brokers) = first_answer(client, &options, deadline).await?;
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
-    let (client_of_round, ids) = (client.clone(), brokers.iter().map(|one| one.id).collect());
+    let client_of_round = client.clone();
+    let ids = brokers.iter().map(|one| one.id).collect();
     let round = Arc::new(AskRound {
         client: client_of_round,
         options,
@@ -114,7 +115,8 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     }
     drop(round);
     let mut answers = ClusterAnswers { cluster_id, brokers, ..ClusterAnswers::default() };
-    let (mut topics, mut reporter) = (BTreeMap::new(), None);
+    let mut topics = BTreeMap::new();
+    let mut reporter = None;
     let left = || deadline - env.now().min(deadline);
     while let Ok(Some(report)) = env.timeout(left(), received.recv()).await {
         match report {
@@ -151,8 +153,11 @@ async fn first_answer<E: Env>(
     let env = client.env();
     let (answers, mut answered) = mpsc::channel(REPORTS_MAX);
     for address in &options.bootstrap {
-        let (env, options, address) = (env.clone(), options.clone(), address.clone());
-        let (answers, client) = (answers.clone(), client.clone());
+        let env = env.clone();
+        let options = options.clone();
+        let address = address.clone();
+        let answers = answers.clone();
+        let client = client.clone();
         drop(env.clone().spawn("ask", async move {
             let answer = async {
                 let connection = client.open_apart(None, &address, &options).await?;
@@ -197,7 +202,8 @@ async fn first_answer<E: Env>(
         return Err(error);
     }
     reasons.extend(silent.iter().map(|address| no_answer(address)));
-    let (address, reason) = (options.bootstrap.join(","), reasons.join("; "));
+    let address = options.bootstrap.join(",");
+    let reason = reasons.join("; ");
     // The error already names the address. It is repeated before each reason only if there are several addresses.
     let reason = reason.strip_prefix(&format!("{address}: ")).unwrap_or(&reason).to_owned();
     Err(Error::Connect { address, reason })

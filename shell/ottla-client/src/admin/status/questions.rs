@@ -88,7 +88,8 @@ pub(super) async fn controller_report(peer: &Connection<impl Env>) -> Result<Con
     for topic in answer.topics {
         for partition in topic.partitions {
             let key = TopicPartition::new(topic.name.clone(), partition.partition_index);
-            let (adding, removing) = (partition.adding_replicas, partition.removing_replicas);
+            let adding = partition.adding_replicas;
+            let removing = partition.removing_replicas;
             moving.insert(key, Reassignment { replicas: partition.replicas, adding, removing });
         }
     }

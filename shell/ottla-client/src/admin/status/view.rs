@@ -126,7 +126,8 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
     let away = away(&nodes);
     let serving = answers.brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.id);
     let serving: BTreeSet<i32> = serving.filter(|id| !away.contains(id)).collect();
-    let (mut partitions, mut ailing) = (PartitionStates::default(), Vec::new());
+    let mut partitions = PartitionStates::default();
+    let mut ailing = Vec::new();
     for topic in answers.topics.topics.values() {
         let min_insync = answers.min_insync.get(&topic.name).copied().unwrap_or(1);
         for partition in &topic.partitions {

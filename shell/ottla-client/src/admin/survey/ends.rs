@@ -56,7 +56,8 @@ impl<E: Env> Admin<E> {
 
     /// Adds the first unread record to each row. The rows must have their end offsets, and the client must know the leaders.
     pub(in crate::admin) async fn add_next_records(&self, groups: &mut [Vec<PartitionLag>]) {
-        let (mut read, cluster) = (ReadPartitions::of(groups.iter()), self.client.cluster());
+        let mut read = ReadPartitions::of(groups.iter());
+        let cluster = self.client.cluster();
         for PartitionLag { partition: at, end, .. } in groups.iter().flatten() {
             if let Some(one) = read.0.get_mut(&at.topic).and_then(|all| all.get_mut(&at.partition))
             {

@@ -32,7 +32,8 @@ pub(super) async fn run<E: Env>(
     profile: Arc<MemberProfile>,
     state: Arc<SharedMember>,
 ) {
-    let (env, options) = (client.env(), client.options());
+    let env = client.env();
+    let options = client.options();
     let mut coordinator = None;
     let mut pause = options.retry_backoff;
     loop {
@@ -144,7 +145,8 @@ fn next_request(
         });
         request.topic_partitions = Some(topics.collect());
     }
-    let (topics, owned) = (fields.topics.clone(), fields.owned.clone());
+    let topics = fields.topics.clone();
+    let owned = fields.owned.clone();
     (request, Reported { topics, owned, confirmed: fields.confirmed })
 }
 

@@ -141,7 +141,8 @@ proptest! {
             in_flight: VecDeque::new(),
             now: MonoTime::default(),
         };
-        let (mut transfers, mut results) = (transfers.into_iter(), Vec::new());
+        let mut transfers = transfers.into_iter();
+        let mut results = Vec::new();
         for (count, answer_arrives) in steps {
             for _ in 0..count {
                 let (pending, receiver) = pending(results.len(), &memory);
@@ -239,7 +240,8 @@ fn a_new_producer_id_duplicates_no_record() {
         let mut accumulator = Accumulator::new(&options);
         accumulator.producer = Some(PRODUCER);
         // The broker's state for each producer id.
-        let (mut old_broker, mut new_broker) = (Broker::default(), Broker::default());
+        let mut old_broker = Broker::default();
+        let mut new_broker = Broker::default();
         let at = |seconds| MonoTime::default() + Duration::from_secs(seconds);
         let take = |accumulator: &mut Accumulator, seconds| {
             let due = accumulator.due(at(seconds), |_| Some((1, Uuid::ZERO)));
@@ -346,7 +348,8 @@ fn an_overtaken_batch_is_not_sent_under_a_new_id() {
         let known = take(&mut accumulator).unwrap();
         accumulator.end(&partition(), &known, true);
         let [first, second, third] = [(); 3].map(|()| take(&mut accumulator).unwrap());
-        let (mut old_id, mut new_id) = (Broker::default(), Broker::default());
+        let mut old_id = Broker::default();
+        let mut new_id = Broker::default();
         old_id.append(&third.bytes()).unwrap();
         accumulator.end(&partition(), &first, false);
         accumulator.retry(&partition(), second, now);
@@ -402,7 +405,8 @@ fn a_partition_without_waiting_batches_is_not_looked_at() {
     let mut accumulator = Accumulator::new(&ProducerOptions::default());
     accumulator.set_producer_id(PRODUCER);
     accumulator.flushing = 1;
-    let (memory, now) = (Arc::new(Semaphore::new(100)), MonoTime::default());
+    let memory = Arc::new(Semaphore::new(100));
+    let now = MonoTime::default();
     for index in 0..100 {
         accumulator.add(pending(0, &memory).0, 26, Some(index), 100, now, |_| 0).unwrap();
         assert_eq!(accumulator.waiting.len(), 1);

@@ -176,7 +176,8 @@ impl File for SimFile {
         self.disk.attempt(Call::Allocate, &self.path, |live, fault| {
             let taken = live.state.file(self.inode).map_or(0, FileState::usage);
             let most = taken.saturating_add(live.free_bytes());
-            let (inode, at_ms) = (self.inode, live.wall_ms());
+            let inode = self.inode;
+            let at_ms = live.wall_ms();
             let errno = match fault {
                 Some(DiskCallFault::Fails(errno)) => errno,
                 _ if len > most => Errno::NoSpace,

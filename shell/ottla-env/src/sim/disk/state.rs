@@ -164,7 +164,8 @@ impl DiskState {
     pub(super) fn copy_folder(&mut self, source: &DiskState, from: Inode, to: (Inode, Arc<str>)) {
         let mut rest = vec![(Link { inode: from, is_folder: true }, to)];
         while let Some((original, (folder, name))) = rest.pop() {
-            let (inode, is_folder) = (self.next_inode(), original.is_folder);
+            let inode = self.next_inode();
+            let is_folder = original.is_folder;
             self.apply(&DiskEffect::Name(NameChange::Link { folder, name, inode, is_folder }));
             self.sync_names(folder);
             if let Some(file) = source.files.get(&original.inode) {

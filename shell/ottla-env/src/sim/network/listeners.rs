@@ -45,7 +45,8 @@ impl Listeners {
         }
         let bound = self.bound.entry((node, address.port())).or_default();
         let clash = |other: &BoundSocket| {
-            let (own, other) = (address.ip(), other.address.ip());
+            let own = address.ip();
+            let other = other.address.ip();
             own == other || own.is_unspecified() || other.is_unspecified()
         };
         if bound.iter().any(clash) {

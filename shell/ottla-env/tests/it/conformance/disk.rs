@@ -52,7 +52,8 @@ pub(super) async fn a_file_reads_back_what_was_written<E: Env>(env: E, root: Pat
 
 pub(super) async fn opening_a_file_gives_posix_errors<E: Env>(env: E, root: PathBuf) {
     let folder = folder(&env, root);
-    let (disk, path) = (env.disk(), folder.join("a"));
+    let disk = env.disk();
+    let path = folder.join("a");
     let kind =
         |options: &OpenOptions, path: &PathBuf| disk.open(path, options).err().map(|e| e.kind());
     assert_eq!(kind(&OpenOptions::read_only(), &path), Some(ErrorKind::NotFound));
@@ -72,7 +73,8 @@ pub(super) async fn opening_a_file_gives_posix_errors<E: Env>(env: E, root: Path
 }
 
 pub(super) async fn names_can_be_moved_and_removed<E: Env>(env: E, root: PathBuf) {
-    let (disk, root) = (env.disk(), folder(&env, root));
+    let disk = env.disk();
+    let root = folder(&env, root);
     let deep = root.join("x/y");
     disk.create_dir_all(&deep).unwrap();
     disk.create_dir_all(&deep).unwrap();

@@ -19,7 +19,8 @@ async fn pair<E: Env>(env: &E) -> (E::Stream, E::Stream) {
     let listener = env.listen(any_port()).await.unwrap();
     let address = listener.local_addr().unwrap();
     let (near, far) = tokio::join!(env.connect(address), listener.accept());
-    let (near, (far, peer)) = (near.unwrap(), far.unwrap());
+    let near = near.unwrap();
+    let (far, peer) = far.unwrap();
     assert_eq!(near.local_addr().unwrap(), peer);
     assert_eq!(near.peer_addr().unwrap(), address);
     assert_eq!(far.local_addr().unwrap(), address);
@@ -166,7 +167,8 @@ pub(super) async fn files_are_sent<E: Env>(env: E, root: PathBuf) {
     let path = folder(&env, root).join("sent");
     let file = env.disk().open(&path, &OpenOptions::read_write_create()).unwrap();
     file.write_all_at(&bytes, 0).unwrap();
-    let (from, len) = (1001_usize, 1_000_000_usize);
+    let from = 1001_usize;
+    let len = 1_000_000_usize;
     let received = async {
         let mut far = far;
         let mut got = Vec::new();

@@ -58,7 +58,8 @@ pub(super) async fn channels_and_select_work<E: Env>(env: E, _root: PathBuf) {
     let notify = Arc::new(Notify::new());
     let permits = Arc::new(Semaphore::new(1));
     let waiter = env.spawn("test-waiter", {
-        let (notify, permits) = (notify.clone(), permits.clone());
+        let notify = notify.clone();
+        let permits = permits.clone();
         async move {
             let _permit = permits.acquire().await.unwrap();
             loop {

@@ -29,7 +29,8 @@ async fn order_of_sleeps<E: Env>(env: E) -> Vec<u64> {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let start = env.now();
     for millis in [150, 50, 100, 0] {
-        let (inner, sender) = (env.clone(), sender.clone());
+        let inner = env.clone();
+        let sender = sender.clone();
         env.spawn("test-sleeper", async move {
             inner.sleep_until(start + Duration::from_millis(millis)).await;
             sender.send(millis).unwrap();
@@ -74,7 +75,8 @@ pub(super) async fn a_nap_ends_in_every_kind_of_task<E: Env>(env: E, _root: Path
 }
 
 pub(super) async fn time_does_not_go_back<E: Env>(env: E, _root: PathBuf) {
-    let (mut last, wall) = (env.now(), env.wall_ms());
+    let mut last = env.now();
+    let wall = env.wall_ms();
     assert!(wall > 1_600_000_000_000, "the wall clock is past 2020");
     for _ in 0..100 {
         env.sleep(Duration::from_micros(100)).await;

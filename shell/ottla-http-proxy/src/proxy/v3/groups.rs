@@ -139,7 +139,8 @@ impl TypedGroup {
 
 async fn described(cluster: &ClusterCall, name: &Str) -> HttpResult<TypedGroup> {
     const CLASSIC_MEMBER: i8 = 0;
-    let ((kind, group), mut is_mixed) = (typed(cluster, name).await?, false);
+    let (kind, group) = typed(cluster, name).await?;
+    let mut is_mixed = false;
     if kind == "consumer" && !group.members.is_empty() {
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec![name.clone()], ..Default::default() };
@@ -276,7 +277,8 @@ async fn all_lags<'a>(
 }
 
 fn lag_resource(cluster: &ClusterCall, one: &CommittedLag<'_>) -> Value {
-    let (group, TopicPartition { topic, partition }) = (cluster.call.parameter("group"), &one.at);
+    let group = cluster.call.parameter("group");
+    let TopicPartition { topic, partition } = &one.at;
     let mut fields = member_fields(group, one.owner);
     (fields["topic_name"], fields["partition_id"]) = (topic.as_str().into(), (*partition).into());
     (fields["current_offset"], fields["log_end_offset"]) = (one.committed.into(), one.end.into());

@@ -55,7 +55,8 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
         return Err(HttpError::new(400, "the body is empty; send a JSON object for each record"));
     }
     let answers = WaitingAnswers::new(node.memory.hold(0)?, request_body::bytes_max(&node));
-    let (answers, (has_client, client_is_gone)) = (Arc::new(answers), oneshot::channel::<()>());
+    let answers = Arc::new(answers);
+    let (has_client, client_is_gone) = oneshot::channel::<()>();
     let waiting = Arc::clone(&answers);
     // Use a separate task, because the connection does not poll a response that its client does not read.
     drop(node.env.spawn("http records", async move {

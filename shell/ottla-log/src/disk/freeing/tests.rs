@@ -37,7 +37,8 @@ fn a_folder_goes_in_steps_that_end_at_whole_pieces_of_the_page_cache() {
     let (disk, freeing) = two_files();
     freeing.add_folders(vec!["/t".into(), "/gone".into()]);
     assert_eq!([freeing.begin(), freeing.begin()], [true, false]);
-    let (step, file) = (STEP_BYTES, 2 * STEP_BYTES + PAGE);
+    let step = STEP_BYTES;
+    let file = 2 * STEP_BYTES + PAGE;
     let expected = [2 * file, file + 2 * step, file + step, file, file, 2 * step, step, 0, 0, 0];
     assert_eq!(steps(&disk, &freeing), expected);
     assert!(!disk.try_exists(Path::new("/t")).unwrap() && !freeing.is_busy());
@@ -71,7 +72,8 @@ fn a_disk_with_little_room_gets_its_space_at_once() {
 fn a_hard_link_and_a_reader_on_a_real_disk_keep_their_bytes() {
     let disk = ottla_env::os::OsDisk;
     let root = std::env::temp_dir().join(format!("ottla-hard-link-{}", std::process::id()));
-    let (folder, link) = (root.join("deleted"), root.join("backup.log"));
+    let folder = root.join("deleted");
+    let link = root.join("backup.log");
     disk.create_dir_all(&folder).unwrap();
     for name in ["linked", "read"] {
         let file = disk.open(&folder.join(name), &OpenOptions::read_write_create()).unwrap();

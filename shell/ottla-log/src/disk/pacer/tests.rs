@@ -22,7 +22,8 @@ struct Appends {
 
 impl PacedDisk {
     fn new() -> PacedDisk {
-        let (pacer, totals) = (Pacer::default(), WriteTotals::default());
+        let pacer = Pacer::default();
+        let totals = WriteTotals::default();
         let mut disk = PacedDisk { pacer, now: MonoTime(0), totals };
         disk.pass(Duration::from_secs(5), small(500));
         disk
@@ -40,7 +41,8 @@ impl PacedDisk {
 
     /// Works for some seconds in pieces of 1 MB and 2 ms, so at most with 500 MB/s. Returns the MB/s, rounded to tens.
     fn work(&mut self, seconds: u64, appends: Appends) -> u64 {
-        let (end, mut pieces) = (self.now + Duration::from_secs(seconds), 0);
+        let end = self.now + Duration::from_secs(seconds);
+        let mut pieces = 0;
         while self.now < end {
             let piece = WorkPiece { began: self.now, bytes: 1_000_000 };
             self.pass(Duration::from_millis(2), appends);

@@ -31,7 +31,8 @@ impl<E: Env> Flusher<E> {
         livelock: &mut LivelockDetector<P>,
         position: P,
     ) -> bool {
-        let (volume, path) = (&self.volume, self.volume.path());
+        let volume = &self.volume;
+        let path = self.volume.path();
         let may_continue =
             livelock.note(&volume.env, position, || format!("the flusher of {}", path.display()));
         if !may_continue {

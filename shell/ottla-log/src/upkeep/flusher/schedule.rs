@@ -80,9 +80,12 @@ mod tests {
 
     /// Simulates a pass. Returns its duration in ms, and its numbers of pauses and writes. The disk writes one MiB in `disk_ms`.
     fn pass(bytes: u64, age_ms: u64, partitions: u64, disk_ms: u64) -> (u128, u32, u32) {
-        let (began, age) = (MonoTime(7), Duration::from_millis(age_ms));
+        let began = MonoTime(7);
+        let age = Duration::from_millis(age_ms);
         let mut schedule = FlushSchedule::new(began, bytes, age, 16 * MIB);
-        let (mut now, mut pauses, mut writes) = (began, 0, 0);
+        let mut now = began;
+        let mut pauses = 0;
+        let mut writes = 0;
         for _ in 0..partitions {
             let mut left = bytes / partitions;
             while left > 0 {

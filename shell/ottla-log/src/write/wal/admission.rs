@@ -41,7 +41,8 @@ pub(super) struct Admission {
 
 impl Admission {
     pub(super) fn new(options: &DataDirOptions) -> Admission {
-        let (cap, file) = (options.wal_cap_bytes, options.wal_file_bytes);
+        let cap = options.wal_cap_bytes;
+        let file = options.wal_file_bytes;
         let reserve = (options.buffer_budget_bytes as u64).max(file);
         Admission {
             used_bytes: AtomicU64::new(0),

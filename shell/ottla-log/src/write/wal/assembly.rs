@@ -112,7 +112,8 @@ impl Assembler {
         stored: &[DirectPartition],
         durable_lsn: u64,
     ) -> (&[u8], u64) {
-        let (first, last) = (&runs[0], &runs[runs.len() - 1]);
+        let first = &runs[0];
+        let last = &runs[runs.len() - 1];
         let start_lsn = self.unwritten_from.unwrap_or(first.start_lsn);
         self.end = HEADER_BYTES;
         self.checksum = Checksum::default();
@@ -248,7 +249,8 @@ fn stored_entry(entry: &RunEntry<'_>, stored: &[DirectPartition]) -> Option<Pend
 
 /// The offset after the last of these batches. `None` if they are malformed.
 pub(crate) fn end_offset(records: &[u8]) -> Option<i64> {
-    let (mut at, mut end) = (0, None);
+    let mut at = 0;
+    let mut end = None;
     while at < records.len() {
         let header = BatchHeader::parse(&records[at..]).ok()?;
         at += header.size_in_bytes();

@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn a_stream_keeps_its_smaller_steps_for_a_while() {
-        let (mut steps, mut lsn) = (LargeSteps::new(128), 0);
+        let mut steps = LargeSteps::new(128);
+        let mut lsn = 0;
         // Each row: (partition, bytes), then whether it gets a direct append.
         let table = [
             ((1, 64), false),

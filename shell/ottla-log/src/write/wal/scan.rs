@@ -81,7 +81,8 @@ pub(crate) fn read_payloads<D: Disk>(
     groups: &[FoundGroup],
 ) -> Result<Vec<Bytes>, DiskError> {
     let Some(first) = groups.first() else { return Ok(Vec::new()) };
-    let (start, path) = (first.position, &files[first.file].path);
+    let start = first.position;
+    let path = &files[first.file].path;
     // Read only adjacent groups together, because the bytes between two groups may be unreadable.
     let is_near = |pair: &&[FoundGroup]| {
         pair[1].file == first.file

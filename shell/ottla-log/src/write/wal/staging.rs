@@ -262,7 +262,8 @@ impl Staging {
             self.close_run(durable_lsn);
         }
         self.taken_run = self.open.as_ref().map_or(self.next_run, |open| open.number) - 1;
-        let (mut runs, mut bytes) = (TakenRuns::new(), 0);
+        let mut runs = TakenRuns::new();
+        let mut bytes = 0;
         while let Some(run) = self.queue.front() {
             bytes += run.size_in_bytes();
             if bytes > bytes_max && !runs.is_empty() {
@@ -316,7 +317,8 @@ impl Staging {
     fn retire_current(&mut self) {
         if let Some(writer) = self.current.take() {
             let capacity = writer.published() + writer.remaining();
-            let (number, end_lsn) = (self.current_number, self.next_lsn);
+            let number = self.current_number;
+            let end_lsn = self.next_lsn;
             let memory = RetiredMemory::Staging(writer);
             self.retired.push_back(Retired { number, memory, end_lsn, capacity });
         }

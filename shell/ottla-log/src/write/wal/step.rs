@@ -59,7 +59,8 @@ impl<E: Env> Wal<E> {
         if large.is_empty() {
             return self.write_runs(files, runs, &[]);
         }
-        let (began, staged) = (self.env.now(), self.next_lsn());
+        let began = self.env.now();
+        let staged = self.next_lsn();
         match self.append_directly(&large) {
             Ok(stored) => {
                 if self.flush == FlushMode::Wal && !stored.is_empty() {

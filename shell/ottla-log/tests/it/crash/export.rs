@@ -24,7 +24,8 @@ fn an_export_after_any_crash_keeps_all_state() {
             let (sim, dir) = open(disk.clone(), &options).unwrap();
             dir.create_partition(&metadata, config()).unwrap();
             sim.block_on(dir.wait_durable(dir.staged())).unwrap();
-            let (expected, disk) = (state(&dir.partitions()), disk.after(&LossPlan::kill()));
+            let expected = state(&dir.partitions());
+            let disk = disk.after(&LossPlan::kill());
             export(&disk, vec![options.clone()]).expect(&case);
             let (_sim, dir) = open(disk.after(&LossPlan::lose_all()), &options).expect(&case);
             assert_same(&state(&dir.partitions()), &expected, &case);

@@ -64,7 +64,8 @@ impl CleanedLog {
     /// Starts the node once for each set of paths, with those files missing. Each set is a subset of the one before it.
     fn check(&self, disk: &SimDisk, sets: &[&[PathBuf]], meanwhile: Meanwhile, case: &str) {
         let case = format!("{case}, {meanwhile:?} without {sets:?}");
-        let (mut disk, mut records) = (disk.after(&LossPlan::kill()), self.records.clone());
+        let mut disk = disk.after(&LossPlan::kill());
+        let mut records = self.records.clone();
         let away = |path: &PathBuf| Path::new("/").join(path.file_name().unwrap());
         sets[0].iter().for_each(|path| disk.rename(path, &away(path)).unwrap());
         for (at, set) in sets.iter().enumerate() {
@@ -108,7 +109,8 @@ fn append(node: &Node, batch: Bytes, origin: BatchOrigin) {
 
 /// Writes values and tombstones of a few keys, and one transaction that spans them.
 fn write_values(node: &Node, random: &mut Random, producer_id: i64, spread: u64) {
-    let (begin, end) = (random.below(4), 6 + random.below(6));
+    let begin = random.below(4);
+    let end = 6 + random.below(6);
     for step in 0..14 {
         let options = BatchOptions { producer_id, producer_epoch: 0, ..BatchOptions::default() };
         let value = vec![step as u8; 400 + random.below(spread) as usize];
@@ -140,7 +142,8 @@ fn swaps_survive_files_that_are_away_for_one_start() {
         let log = CleanedLog::new(&mut random);
         assert!(log.in_swaps.len() > 10);
         for (step, disk) in log.in_swaps.iter().enumerate().skip(seed as usize % 9).step_by(9) {
-            let (case, last) = (format!("seed {seed}, step {step}"), files(disk, ".log").pop());
+            let case = format!("seed {seed}, step {step}");
+            let last = files(disk, ".log").pop();
             for path in [last.unwrap(), FOLDER.into(), Path::new(FOLDER).join("partition.metadata")]
             {
                 log.check(disk, &[&[path]], Meanwhile::Nothing, &case);
@@ -157,7 +160,8 @@ fn emptied_segments_hide_no_file_that_comes_back() {
     for seed in 0..16 {
         let mut random = Random::new(seed);
         let log = CleanedLog::new(&mut random);
-        let (disk, case) = (&log.stopped, format!("seed {seed}"));
+        let disk = &log.stopped;
+        let case = format!("seed {seed}");
         let all = files(disk, ".log");
         let is_empty = |path: &&PathBuf| disk.metadata(path).unwrap().len == 0;
         emptied += all.iter().rev().skip(1).filter(is_empty).count();
@@ -186,7 +190,8 @@ fn an_old_segment_with_the_size_of_the_cleaned_one_hides_no_value() {
     }
     let older = node.stop(Stop::InOrder);
     let node = Node::start(&older.after(&LossPlan::kill()));
-    let (log, expected) = (node.log(), table(&consume(&node.log()).0));
+    let log = node.log();
+    let expected = table(&consume(&node.log()).0);
     log.set_config(LogConfig { segment_bytes: 1 << 11, ..compacted() });
     let recording = node.disk.record();
     while clean(&log, &LIMITS).is_none() {

@@ -54,7 +54,8 @@ fn served(disk: &SimDisk, lost: &[&str]) -> Result<Option<Vec<i64>>, OpenError> 
         lost_directories: lost_directories.clone(),
         ..one
     };
-    let (sim, options) = (Sim::new(1), options().into_iter().map(with).collect());
+    let sim = Sim::new(1);
+    let options = options().into_iter().map(with).collect();
     let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false)?;
     let offsets = dirs.partition(id("t", 1, 0).topic_id, 0).map(|log| log.offsets());
     Ok(offsets.map(|offsets| (offsets.local_log_start_offset.get()..offsets.log_end).collect()))

@@ -60,7 +60,8 @@ fn a_start_marks_the_missing_segments_of_a_replicated_log_and_a_repair_fills_the
         let node = Node::start(&follower(&[]).stop(Stop::InOrder));
         node.write(12..13);
         let node = if base == 9 { follower(&[]) } else { node };
-        let (end, disk) = (node.log().offsets().log_end, node.stop(stop));
+        let end = node.log().offsets().log_end;
+        let disk = node.stop(stop);
         let bytes = disk.read_file(&segment(base), 1 << 20).unwrap();
         match left {
             Some(len) => disk.replace_file(&segment(base), &bytes[..len]).unwrap(),

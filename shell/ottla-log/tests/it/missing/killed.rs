@@ -190,7 +190,8 @@ fn a_compacted_log_without_timestamps_may_always_miss_tombstones() {
 fn a_recovery_keeps_the_batches_after_the_damage_in_the_last_file() {
     let disk = Node::filled().stop(Stop::Killed);
     let mut bytes = disk.read_file(&segment(9), 1 << 20).unwrap();
-    let (second, middle) = (bytes.len() / 3, bytes.len() / 2);
+    let second = bytes.len() / 3;
+    let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     bytes.pop();
     disk.replace_file(&segment(9), &bytes).unwrap();
@@ -287,7 +288,8 @@ fn a_log_without_flush_ends_at_its_first_lost_record() {
 fn the_loss_of_the_newest_write_ahead_file_of_a_single_node_is_refused_with_advice() {
     let node = Node::filled();
     node.write(12..14);
-    let (disk, wal) = (node.stop(Stop::Killed), Path::new("/a/wal"));
+    let disk = node.stop(Stop::Killed);
+    let wal = Path::new("/a/wal");
     let names = disk.read_dir(wal).unwrap().into_iter().map(|entry| entry.name);
     let newest = names.filter(|name| name.ends_with(".wal")).max().unwrap();
     disk.remove_file(&wal.join(&newest)).unwrap();
@@ -317,7 +319,8 @@ fn a_replayed_truncation_names_the_damaged_records_before_it() {
             node.write(cut..23);
             let disk = node.stop(Stop::Killed);
             disk.flip_bit(&segment(damaged - 1), 1500, 0).unwrap();
-            let (node, lost) = (start(&disk), [(damaged, damaged + 1)]);
+            let node = start(&disk);
+            let lost = [(damaged, damaged + 1)];
             let found = (node.lost(), numbers(&node.log()));
             assert_eq!(found, (lost.to_vec(), all_but(23, &lost)), "{flush:?}, cut at {cut}");
         }

@@ -78,9 +78,11 @@ fn a_set_aside_folder_ends_no_log_of_a_restored_directory() {
         later.write(0..2);
         later.dirs.set_aside(id("t", 1, 0).topic_id, 0, AsideReason::NotInMetadata).unwrap();
         let stray = later.dirs.aside().remove(0).path;
-        let (later, stray) = (later.stop(Stop::InOrder), stray.to_str().unwrap());
+        let later = later.stop(Stop::InOrder);
+        let stray = stray.to_str().unwrap();
 
-        let (node, new) = (start(&backup), id("t", incarnation, 0));
+        let node = start(&backup);
+        let new = id("t", incarnation, 0);
         let log = node.dirs.main().create_partition(&new, config()).unwrap();
         node.sim.block_on(write(node.dirs.main(), &log, 100..105));
         let disk = node.stop(stop);
@@ -154,7 +156,8 @@ fn an_older_folder_brings_no_truncated_records_back() {
         let disk = Node::start(&node.stop(Stop::InOrder)).stop(stop);
         disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
         copy_folder((&backup, "/a/t-0"), (&disk, folder));
-        let (node, case) = (Node::start(&disk), format!("{stop:?}, {folder}, {bytes} bytes"));
+        let node = Node::start(&disk);
+        let case = format!("{stop:?}, {folder}, {bytes} bytes");
         assert_eq!(
             (numbers(&node.log()), node.lost()),
             (all_but(10, &[]), vec![(10, end)]),
@@ -273,7 +276,8 @@ fn a_copy_keeps_the_batches_that_are_damaged_in_its_original_unless_that_is_comp
         damage(&disk, &segment(3));
         let node = Node::start(&disk);
         node.dirs.create_partition(&id("t", 1, 0), config).unwrap();
-        let (copy, mut from) = (node.dirs.copies().remove(0), Some(0));
+        let copy = node.dirs.copies().remove(0);
+        let mut from = Some(0);
         while let Some(offset) = from {
             from = copy.truncate_to_common_prefix(&node.log(), offset, 1 << 20).unwrap();
         }
@@ -418,7 +422,8 @@ fn a_new_replica_sets_the_copy_of_a_lost_one_aside() {
             disk.remove_file(&Path::new(root).join("ottla.manifest")).unwrap();
         }
         disk.lose_folder(Path::new("/a"));
-        let (sim, options) = (Sim::new(1), [&[b, c][..count], &[a]].concat());
+        let sim = Sim::new(1);
+        let options = [&[b, c][..count], &[a]].concat();
         let dirs = DataDirs::open(&sim.node_on("n", disk.clone()), options, false).unwrap();
         assert_eq!((dirs.copies().len(), dirs.unopened()), (1, &[PathBuf::from("/a")][..]));
         dirs.create_partition(&id("t", incarnation, 0), config()).unwrap();

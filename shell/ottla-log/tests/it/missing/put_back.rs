@@ -15,15 +15,19 @@ pub(super) fn move_by_hand(disk: &SimDisk) {
 }
 
 pub(super) fn move_by_copy(node: &Node) {
-    let (old, new, b) = (node.log(), copied(node), node.dirs.iter().nth(1).unwrap());
+    let old = node.log();
+    let new = copied(node);
+    let b = node.dirs.iter().nth(1).unwrap();
     node.sim.block_on(b.wait_durable(new.become_replica(&old).unwrap())).unwrap();
     node.dirs.delete_replaced(&old).unwrap();
 }
 
 /// Copies the log to a future replica in `/b`, with the calls that a follower makes.
 pub(super) fn copied(node: &Node) -> Log {
-    let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
-    let (new, offsets) = (node.dirs.begin_copy(&old, b.directory_id()).unwrap(), old.offsets());
+    let old = node.log();
+    let b = node.dirs.iter().nth(1).unwrap();
+    let new = node.dirs.begin_copy(&old, b.directory_id()).unwrap();
+    let offsets = old.offsets();
     let copy = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(1, 0) };
     let read = ReadOptions { max_bytes: 1, min_one_batch: true, upper: offsets.log_end };
     new.set_replicated(old.is_replicated()).unwrap();
@@ -347,7 +351,8 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_truncated_record() {
         // If recovery is interrupted, the next one may set the folder aside, but must not lose a record.
         for effects in 0..=recording.len() {
             let node = Node::start(&recording.state_at(effects, &LossPlan::kill()));
-            let (mut seen, case) = (numbers(&node.log()), format!("cut {cut}, effect {effects}"));
+            let mut seen = numbers(&node.log());
+            let case = format!("cut {cut}, effect {effects}");
             assert!(expected.ends_with(&seen), "{case}: {seen:?}");
             seen.extend(node.dirs.aside().iter().flat_map(|log| numbers_aside(&node.disk, log)));
             assert!(expected.iter().all(|number| seen.contains(number)), "{case}: {seen:?}");
@@ -359,7 +364,8 @@ fn a_folder_that_is_moved_after_a_kill_revives_no_truncated_record() {
 #[test]
 fn the_late_end_of_a_move_spares_a_newer_log() {
     let node = Node::filled();
-    let (old, id) = (node.log(), id("t", 1, 0));
+    let old = node.log();
+    let id = id("t", 1, 0);
     node.dirs.delete_partition(id.topic_id, 0, RemovalReason::ReplicaRemoved).unwrap();
     node.dirs.main().create_partition(&id, config()).unwrap();
     node.write(0..2);
@@ -424,7 +430,8 @@ fn a_restore_after_an_export_replaces_no_log_that_has_gone_further() {
 
 #[test]
 fn an_export_keeps_losses_in_view() {
-    let (disk, root) = (with_gap(), Path::new("/a"));
+    let disk = with_gap();
+    let root = Path::new("/a");
     export(&disk);
     assert_eq!(inspect::accept(&disk, root, Some("other")).unwrap(), []);
     let losses = inspect::check(&disk, root).unwrap().losses;
@@ -465,7 +472,8 @@ fn a_folder_from_before_a_compaction_keeps_its_records() {
     let keys = || (0..40).map(|number| if number % 4 == 0 { number } else { 255 });
     let node = with_keys(keys());
     node.sim.advance(Duration::from_secs(3));
-    let (all, backup) = (numbers(&node.log()), node.disk.after(&LossPlan::kill()));
+    let all = numbers(&node.log());
+    let backup = node.disk.after(&LossPlan::kill());
     clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
     node.sim.advance(Duration::from_secs(5));
     let cleaned = numbers(&node.log());
@@ -487,7 +495,8 @@ fn a_folder_from_before_a_compaction_keeps_its_records() {
 #[test]
 fn a_cancelled_copy_does_not_replace_its_replica() {
     let node = Node::filled();
-    let (old, b) = (node.log(), node.dirs.iter().nth(1).unwrap());
+    let old = node.log();
+    let b = node.dirs.iter().nth(1).unwrap();
     let copy = node.dirs.begin_copy(&old, b.directory_id()).unwrap();
     b.delete_partition(old.id().topic_id, 0, ottla_log::RemovalReason::CopyCancelled).unwrap();
     assert!(copy.become_replica(&old).is_err() && copy.is_copy());
@@ -501,7 +510,8 @@ fn a_cleaned_segment_that_is_back_leaves_no_gap() {
     node.sim.advance(Duration::from_secs(3));
     clean(&node.log(), &CleaningLimits { map_bytes: 1 << 20, map_load: 0.9 }).unwrap();
     node.sim.advance(Duration::from_secs(5));
-    let (before, disk) = (numbers(&node.log()), node.stop(Stop::InOrder));
+    let before = numbers(&node.log());
+    let disk = node.stop(Stop::InOrder);
     let files = [2, 4].map(|base| disk.read_file(&segment(base), 1 << 20).unwrap());
     [2, 4].iter().for_each(|base| disk.remove_file(&segment(*base)).unwrap());
     let mut node = Node::start(&disk);

@@ -21,13 +21,16 @@ struct History {
 
 impl History {
     fn new(seed: u64, stop: Stop) -> History {
-        let (node, mut random) = (Node::start(&SimDisk::new(1)), Random::new(seed));
+        let node = Node::start(&SimDisk::new(1));
+        let mut random = Random::new(seed);
         let log = node.dirs.main().create_partition(&id("t", 1, 0), config()).unwrap();
-        let (mut open, mut sequences) = ([const { Vec::new() }; 3], [0; 3]);
+        let mut open = [const { Vec::new() }; 3];
+        let mut sequences = [0; 3];
         let mut committed = Vec::new();
         for step in 0..33_usize {
             let at = step.checked_sub(30).unwrap_or_else(|| random.below(3) as usize);
-            let (producer_id, producer_epoch) = (at as i64, 0);
+            let producer_id = at as i64;
+            let producer_epoch = 0;
             let options = BatchOptions { producer_id, producer_epoch, ..BatchOptions::default() };
             let (records, origin) = if step >= 30 || !open[at].is_empty() && random.below(2) == 0 {
                 let commit = random.below(2) == 0;
@@ -109,7 +112,8 @@ fn a_failed_call_hides_no_committed_record_of_a_set_aside_log() {
     let aside = node.dirs.aside().remove(0);
     let disk = node.stop(Stop::InOrder);
     for call in 0.. {
-        let (disk, mut seen) = (disk.after(&LossPlan::kill()), Vec::new());
+        let disk = disk.after(&LossPlan::kill());
+        let mut seen = Vec::new();
         disk.plan(DiskFault::new(Errno::InputOutput).after(call));
         let read = inspect::read_aside(&disk, &aside, |header, _| {
             seen.push(header.base_offset);
@@ -126,10 +130,12 @@ fn a_failed_call_hides_no_committed_record_of_a_set_aside_log() {
 fn an_outcome_outlives_its_segment_in_each_copy() {
     for (seed, history) in histories(Stop::InOrder) {
         for gone in history.bases.chunks(1).chain(history.bases.windows(2)) {
-            let (left, case) = (history.left(gone), format!("seed {seed}, without {gone:?}"));
+            let left = history.left(gone);
+            let case = format!("seed {seed}, without {gone:?}");
             let node = Node::start(&history.without(gone));
             assert_eq!(committed(&node), left, "{case}");
-            let (lost, disk) = (node.lost(), node.stop(Stop::InOrder));
+            let lost = node.lost();
+            let disk = node.stop(Stop::InOrder);
             let by_hand = disk.after(&LossPlan::kill());
             move_by_hand(&by_hand);
             let node = Node::start(&by_hand);
@@ -305,7 +311,8 @@ fn a_start_that_writes_markers_may_be_interrupted() {
             let disk = history.without(&[gone]);
             let recording = disk.record();
             let node = Node::start(&disk);
-            let (effects, expected) = (recording.len(), (committed(&node), node.lost()));
+            let effects = recording.len();
+            let expected = (committed(&node), node.lost());
             for effect in 0..effects {
                 let again = Node::start(&recording.state_at(effect, &LossPlan::kill()));
                 let found = (committed(&again), again.lost());
@@ -319,7 +326,8 @@ fn a_start_that_writes_markers_may_be_interrupted() {
 #[test]
 fn a_replay_appends_to_no_segment_before_a_gap() {
     let history = History::new(1, Stop::InOrder);
-    let (node, last) = (Node::start(&history.without(&[])), *history.bases.last().unwrap());
+    let node = Node::start(&history.without(&[]));
+    let last = *history.bases.last().unwrap();
     let record = keyed(BatchOptions::default(), &[(0, None)]);
     let appended = node.log().append(record, &AppendOptions::client(0, 1)).unwrap();
     node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
@@ -383,7 +391,8 @@ fn a_damaged_segment_commits_no_record_of_a_set_aside_log() {
 fn half_a_move_aborts_no_transaction_whose_marker_is_there() {
     for seed in 0..8 {
         let history = History::new(seed, Stop::InOrder);
-        let (first, second) = (history.bases[0], history.bases[1]);
+        let first = history.bases[0];
+        let second = history.bases[1];
         let without_move = committed(&Node::start(&history.without(&[second])));
         let disk = history.without(&[first, second]);
         copy_folder((&history.disk, "/a/t-0"), (&disk, "/b/t-0"));
@@ -400,7 +409,8 @@ fn half_a_move_aborts_no_transaction_whose_marker_is_there() {
 #[test]
 fn segments_that_were_no_neighbours_commit_no_record_of_a_set_aside_folder() {
     for (seed, history) in histories(Stop::InOrder) {
-        let (disk, path) = (history.without(&[]), PathBuf::from("/scattered"));
+        let disk = history.without(&[]);
+        let path = PathBuf::from("/scattered");
         copy_folder((&history.disk, "/a/t-0"), (&disk, "/scattered"));
         for base in history.bases.iter().skip(1).step_by(2) {
             disk.remove_file(&path.join(format!("{base:020}.log"))).unwrap();

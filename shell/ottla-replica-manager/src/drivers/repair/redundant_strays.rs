@@ -30,7 +30,8 @@ struct StrayCheck {
 impl<E: Env> DirRepairs<E> {
     /// Runs until it is aborted.
     pub(super) async fn delete_redundant_strays(self: Arc<Self>) {
-        let (env, mut known) = (&self.handles.env, BTreeMap::<PathBuf, StrayCheck>::new());
+        let env = &self.handles.env;
+        let mut known = BTreeMap::<PathBuf, StrayCheck>::new();
         loop {
             env.sleep(PAUSE_MIN).await;
             let aside = self.dir.aside();

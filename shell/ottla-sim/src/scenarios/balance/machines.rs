@@ -57,7 +57,8 @@ impl<'a> BalanceMachines<'a> {
 
     /// Starts a process, and the machine if it is down. A start that fails marks the node as failed.
     pub(super) fn start(&self, id: i32) {
-        let (sim, name) = (self.sim, name(id));
+        let sim = self.sim;
+        let name = name(id);
         let env = sim.node(&name);
         let env = if sim.is_up(&name) { env } else { sim.restart(&name) };
         NodeLaunch::new(env, self.layers(id)).spawn_until_failure();

@@ -62,7 +62,8 @@ pub(super) async fn read_back(
     client: Client<SimEnv>,
     acknowledged: &AcknowledgedValues,
 ) -> Result<usize, String> {
-    let (env, mut missing) = (client.env().clone(), acknowledged.clone());
+    let env = client.env().clone();
+    let mut missing = acknowledged.clone();
     let options =
         ConsumerOptions { reset: Some(OffsetSpec::Earliest), ..ConsumerOptions::default() };
     let mut consumer = Consumer::new(client, options);

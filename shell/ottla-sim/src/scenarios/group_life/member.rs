@@ -50,7 +50,8 @@ pub(super) enum MemberPhase {
 impl SimMember {
     pub(super) fn new(version: i16, instance: Option<&'static str>) -> SimMember {
         let identity = Identity { member_id: Str::default(), instance, generation: -1 };
-        let (stage, beating) = (MemberPhase::Nothing, None);
+        let stage = MemberPhase::Nothing;
+        let beating = None;
         SimMember { version, identity, stage, beating, next_heartbeat_ms: 0 }
     }
 

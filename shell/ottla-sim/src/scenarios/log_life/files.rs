@@ -16,7 +16,8 @@ const SEGMENT_BYTES_MAX: u64 = 1 << 20;
 /// Reports a segment that has anything but whole batches, or has records after the log end offset. A segment whose base offset
 /// is above the log end offset is not checked, because it may stay until the next flush.
 pub(super) fn judge<E: Env>(env: &E, root: &Path, log: &PartitionLog<E>) -> Option<Violation> {
-    let (folder, log_end) = (root.join(log.id().to_string()), log.offsets().log_end);
+    let folder = root.join(log.id().to_string());
+    let log_end = log.offsets().log_end;
     let entries = env.disk().read_dir(&folder).unwrap_or_default();
     let base_offset = |name: &str| name.strip_suffix(".log")?.parse::<i64>().ok();
     let is_judged = |name: &str| base_offset(name).is_some_and(|base| base <= log_end);

@@ -159,7 +159,8 @@ impl TopicModel {
         }
         if found.log_start < self.start_acked || found.log_start > found.past_lost(self.start_tried)
         {
-            let (acked, tried) = (self.start_acked, self.start_tried);
+            let acked = self.start_acked;
+            let tried = self.start_tried;
             report("log_start", format!("{} is not within {acked}..={tried}", found.log_start));
         }
         let mut expected = found.past_lost(found.log_start);

@@ -209,8 +209,8 @@ fn read<E: Env>(
 
 fn read_all<E: Env>(job: &LogLifeJob, log: &Arc<PartitionLog<E>>) -> Result<ReadLog, ReadFault> {
     let offsets = log.offsets();
-    let (log_start, high_watermark) =
-        (offsets.local_log_start_offset.get(), offsets.high_watermark);
+    let log_start = offsets.local_log_start_offset.get();
+    let high_watermark = offsets.high_watermark;
     // The log may have a gap only if a bit was flipped, and then only one.
     let gap = log.gaps().into_iter().find(|_| job.is_flipped.load(Ordering::Relaxed));
     let lost = gap.map_or(0..0, |gap| gap.offsets);
@@ -522,7 +522,8 @@ impl<E: Env> Worker<E> {
         let offsets = partition.offsets();
         let options =
             ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: offsets.high_watermark };
-        let (mut times, mut from) = (Vec::new(), offsets.local_log_start_offset.get());
+        let mut times = Vec::new();
+        let mut from = offsets.local_log_start_offset.get();
         while from < offsets.high_watermark {
             let Ok(slices) = partition.read_blocking(from, &options) else { return };
             let Ok(found) = unpack(&slices.into_bytes(), from) else { return };

@@ -101,7 +101,8 @@ fn end_some_faults(world: &mut PartitionWorld) {
 }
 
 fn inject(fault: PartitionFault, world: &mut PartitionWorld) {
-    let (one, other) = (any(world), any(world));
+    let one = any(world);
+    let other = any(world);
     let count = world.nodes.len() as i32;
     match fault {
         PartitionFault::PowerCut => world.stop(one, false),

@@ -261,7 +261,8 @@ impl PartitionWorld {
         if !std::mem::take(&mut node.paused) {
             return;
         }
-        let (held, epoch) = (std::mem::take(&mut node.held), node.broker_epoch);
+        let held = std::mem::take(&mut node.held);
+        let epoch = node.broker_epoch;
         held.into_iter().for_each(|message| self.post(message, 0));
         self.post(PartitionMessage::Unfence { node: id, epoch }, UNFENCE_MS);
     }
@@ -273,7 +274,8 @@ impl PartitionWorld {
         let up = self.nodes.iter().filter(|(_, node)| node.up);
         let ids: Vec<i32> = up.map(|(id, _)| *id).collect();
         for to in ids {
-            let (state, boot) = (self.controller.state.clone(), self.nodes[&to].boot);
+            let state = self.controller.state.clone();
+            let boot = self.nodes[&to].boot;
             let delay_ms = self.random.between(1, self.conditions.news_ms);
             self.post(PartitionMessage::Told { to, boot, number, state }, delay_ms);
         }
@@ -378,7 +380,8 @@ impl PartitionWorld {
 
     fn sync_later(&mut self, id: i32) {
         let node = &self.nodes[&id];
-        let (log_generation, end) = (node.log_generation, node.disk.end());
+        let log_generation = node.log_generation;
+        let end = node.disk.end();
         let delay_ms = self.random.between(1, self.conditions.sync_ms);
         self.post(PartitionMessage::Synced { node: id, log_generation, end }, delay_ms);
     }
@@ -409,19 +412,24 @@ impl PartitionWorld {
 
     /// Lets the follower fetch, if it is due.
     pub(super) fn fetch_if_due(&mut self, id: i32) {
-        let (now_ms, number) = (self.now_ms, self.fetches + 1);
+        let now_ms = self.now_ms;
+        let number = self.fetches + 1;
         let node = self.node(id);
         if !node.works() || node.awaits.is_some() {
             return;
         }
         let SimRole::Follower(follower) = &node.role else { return };
         if follower.asks_for_bounds() {
-            let (to, boot, leader_epoch) = (follower.leader(), node.boot, follower.leader_epoch());
+            let to = follower.leader();
+            let boot = node.boot;
+            let leader_epoch = follower.leader_epoch();
             self.send(PartitionMessage::AskBounds { from: id, to, boot, leader_epoch });
             return self.post(PartitionMessage::FetchDue { node: id, boot }, LOST_MS);
         }
         let Some(point) = follower.fetch_point(now_ms, &node.disk.bounds()) else { return };
-        let (to, boot, broker_epoch) = (follower.leader(), node.boot, node.broker_epoch);
+        let to = follower.leader();
+        let boot = node.boot;
+        let broker_epoch = node.broker_epoch;
         node.awaits = Some(number);
         self.fetches = number;
         self.send(PartitionMessage::Fetch { from: id, to, boot, number, point, broker_epoch });
@@ -435,7 +443,8 @@ impl PartitionWorld {
         let SimRole::Follower(follower) = &mut node.role else { return };
         let mut actions = Vec::new();
         follower.handle(now_ms, &node.disk.bounds(), event, &mut actions);
-        let (pause_ends_ms, boot) = (follower.deadline_ms(), node.boot);
+        let pause_ends_ms = follower.deadline_ms();
+        let boot = node.boot;
         self.perform_following(id, &actions, log);
         if let Some(at_ms) = pause_ends_ms {
             let delay_ms = at_ms.saturating_sub(now_ms).max(0).unsigned_abs();

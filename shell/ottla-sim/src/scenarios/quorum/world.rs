@@ -336,7 +336,8 @@ impl QuorumWorld {
 
     /// A client writes `count` records through the node `id`.
     pub(super) fn propose(&mut self, id: NodeId, count: i64) -> bool {
-        let (now_ms, first) = (self.now_ms, self.values);
+        let now_ms = self.now_ms;
+        let first = self.values;
         let node = self.node(id);
         let Some(raft) = node.raft.as_mut().filter(|_| !node.paused) else { return false };
         let mut actions = Vec::new();

@@ -68,7 +68,8 @@ impl FlippedBatches {
         }
         let (offset, start, len) = whole[random.index(whole.len())];
         let reach = if random.chance(50) { BATCH_HEADER_SIZE } else { len };
-        let (byte, bit) = ((start + random.index(reach)) as u64, random.below(8) as u8);
+        let byte = (start + random.index(reach)) as u64;
+        let bit = random.below(8) as u8;
         let (hit, flips) = self.0.entry(partition).or_insert((node, Vec::new()));
         if *hit == node && disk.flip_bit(&path, byte, bit).is_ok() {
             tracing::info!(path = %path.display(), offset, byte, bit, "a bit is flipped");
@@ -102,7 +103,8 @@ impl SwarmRun<'_> {
         self.until_all_serve(RECOVERY_LIMIT).await?;
         self.sim.sleep(3 * SCRUB_INTERVAL).await;
         let admin = Admin::new(work::connect(&self.clients[0], &self.setup.bootstrap));
-        let (mut began, mut has_operated) = (self.sim.now(), false);
+        let mut began = self.sim.now();
+        let mut has_operated = false;
         loop {
             let problems = admin.cluster_status().await.map(|status| status.problems());
             match problems {

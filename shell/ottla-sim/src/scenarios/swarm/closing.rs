@@ -395,10 +395,12 @@ fn reported(response: MetadataResponse) -> BTreeMap<(Str, i32), ReportedPartitio
     for topic in response.topics {
         let name = topic.name.unwrap_or_default();
         for partition in topic.partitions {
-            let (mut isr, mut replicas) = (partition.isr_nodes, partition.replica_nodes);
+            let mut isr = partition.isr_nodes;
+            let mut replicas = partition.replica_nodes;
             isr.sort_unstable();
             replicas.sort_unstable();
-            let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
+            let leader = partition.leader_id;
+            let epoch = partition.leader_epoch;
             let reported =
                 (topic.topic_id, partition.partition_index, leader, epoch, isr, replicas);
             found.insert((name.clone(), partition.partition_index), reported);

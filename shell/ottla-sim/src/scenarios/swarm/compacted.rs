@@ -60,7 +60,9 @@ async fn read(
 ) -> Result<Vec<(i64, KeyedValue)>, String> {
     let mut connection =
         RawConnection::open(env, address).await.map_err(|error| error.to_string())?;
-    let (mut found, mut next, mut waits) = (Vec::new(), 0, 0);
+    let mut found = Vec::new();
+    let mut next = 0;
+    let mut waits = 0;
     while next < end {
         let request = FetchRequest { isolation_level: 1, ..replicas::request(partition, next) };
         let answer = replicas::fetch(&mut connection, &request).await?;
@@ -83,7 +85,8 @@ fn take_committed(
     found: &mut Vec<(i64, KeyedValue)>,
 ) -> Result<Option<i64>, Box<dyn std::error::Error>> {
     let mut ahead = answer.aborted_transactions.unwrap_or_default();
-    let (mut aborting, mut next) = (BTreeSet::new(), None);
+    let mut aborting = BTreeSet::new();
+    let mut next = None;
     for (header, batch) in batches(&answer.records.unwrap_or_default()).map_while(Result::ok) {
         header.verify_crc(&batch)?;
         next = Some(header.next_offset());

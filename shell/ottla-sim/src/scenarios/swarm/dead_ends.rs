@@ -64,7 +64,8 @@ impl SwarmRun<'_> {
             timestamp: LATEST,
             ..Default::default()
         };
-        let (name, partitions) = (partition.topic.clone(), vec![wanted]);
+        let name = partition.topic.clone();
+        let partitions = vec![wanted];
         let topics = vec![ListOffsetsTopic { name, partitions, ..Default::default() }];
         let request = ListOffsetsRequest { replica_id: DEBUGGER, topics, ..Default::default() };
         for other in state.replica_nodes.iter().filter(|id| **id != node) {

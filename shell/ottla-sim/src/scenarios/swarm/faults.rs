@@ -222,7 +222,8 @@ impl<'a> SwarmFaults<'a> {
                 links.iter().for_each(|(from, to)| self.sim.heal_one_way(from, to));
             }
             FaultEnd::QuickDisk(index) => {
-                let (min, max) = (Duration::from_micros(50), Duration::from_micros(500));
+                let min = Duration::from_micros(50);
+                let max = Duration::from_micros(500);
                 self.sim.disk(cluster.name(index)).set_latency(min, max);
             }
             FaultEnd::QuickLink(from, to) => self.sim.set_link_delay(&from, &to, None),
@@ -378,7 +379,8 @@ impl<'a> SwarmFaults<'a> {
         let others = self.machines.iter().filter(|other| *other != machine);
         others
             .flat_map(|other| {
-                let (one, other) = (machine.to_owned(), other.clone());
+                let one = machine.to_owned();
+                let other = other.clone();
                 [(one.clone(), other.clone()), (other, one)]
             })
             .collect()

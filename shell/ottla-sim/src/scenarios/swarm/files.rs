@@ -109,7 +109,8 @@ fn read_values(
             match header.verify_crc(&batch) {
                 Err(_) if may_be_torn => continue,
                 checked => checked.map_err(|error| {
-                    let (path, offset) = (segment.display(), header.base_offset);
+                    let path = segment.display();
+                    let offset = header.base_offset;
                     std::io::Error::other(format!("offset {offset} in {path}: {error}"))
                 })?,
             }

@@ -236,7 +236,8 @@ impl SwarmRun<'_> {
 
     /// Waits until a node serves. No faults are injected here, so a node that refuses to start or fails is an error.
     pub(super) async fn until_serves(&mut self, node: usize) -> Result<(), String> {
-        let (began, name) = (self.sim.now(), self.cluster.name(node).to_owned());
+        let began = self.sim.now();
+        let name = self.cluster.name(node).to_owned();
         loop {
             let serves = self.cluster.serves(node);
             let serves = serves.map_err(|text| format!("{name} refuses to start: {text}"))?;
@@ -261,7 +262,8 @@ impl SwarmRun<'_> {
         for node in 0..self.cluster.len() {
             self.until_serves(node).await?;
         }
-        let (began, admin) = (self.sim.now(), self.admin());
+        let began = self.sim.now();
+        let admin = self.admin();
         loop {
             let moving = admin.list_reassignments().await;
             if moving.as_ref().is_ok_and(BTreeMap::is_empty) {
@@ -282,7 +284,8 @@ impl SwarmRun<'_> {
 
     /// Waits until the running brokers know that a node is down. From then on the controller answers without delay.
     async fn until_seen_down(&self, node: usize) -> Result<(), String> {
-        let (began, id) = (self.sim.now(), node as i32 + 1);
+        let began = self.sim.now();
+        let id = node as i32 + 1;
         loop {
             let known = self.admin().describe_cluster().await;
             if known.is_ok_and(|cluster| !cluster.brokers.contains_key(&id)) {

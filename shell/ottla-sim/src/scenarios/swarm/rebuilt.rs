@@ -47,7 +47,8 @@ impl SwarmRun<'_> {
         self.until_healthy().await.map_err(|text| format!("after the last restart: {text}"))?;
         let rebuilt = self.until_agreed(&mut epochs).await?;
         for subject in live.keys().chain(rebuilt.keys()) {
-            let (before, after) = (live.get(subject), rebuilt.get(subject));
+            let before = live.get(subject);
+            let after = rebuilt.get(subject);
             if before != after {
                 return Err(format!(
                     "rebuilt: {subject}: {before:?}, and after a restart {after:?}"
@@ -59,7 +60,8 @@ impl SwarmRun<'_> {
 
     /// Waits until no transaction is open and the replicas of each partition agree.
     async fn until_agreed(&self, epochs: &mut LastEpochs) -> Result<ClusterDescription, String> {
-        let (began, admin) = (self.sim.now(), self.admin());
+        let began = self.sim.now();
+        let admin = self.admin();
         loop {
             match self.knowledge(&admin, epochs).await {
                 Ok(knowledge) => return Ok(knowledge),
@@ -150,7 +152,8 @@ async fn offsets_and_aborted(
     mut next: i64,
     is_tiered: bool,
 ) -> Result<String, String> {
-    let (mut aborted, mut max_wait_ms) = (BTreeSet::new(), 0);
+    let mut aborted = BTreeSet::new();
+    let mut max_wait_ms = 0;
     loop {
         let request = replicas::request(partition, next);
         let request = FetchRequest { isolation_level: READ_COMMITTED, max_wait_ms, ..request };
@@ -169,7 +172,8 @@ async fn offsets_and_aborted(
                 }
             }
             None => {
-                let (start, end) = (answer.log_start_offset, answer.high_watermark);
+                let start = answer.log_start_offset;
+                let end = answer.high_watermark;
                 let stable = answer.last_stable_offset;
                 return Ok(format!("from {start} to {end}, stable {stable}, aborted {aborted:?}"));
             }

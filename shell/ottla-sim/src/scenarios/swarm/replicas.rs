@@ -56,7 +56,9 @@ pub(super) async fn read(
     let mut connection =
         RawConnection::open(env, address).await.map_err(|error| error.to_string())?;
     let mut found = BatchHashes::new();
-    let (mut first, mut next, mut waits) = (start, start, 0);
+    let mut first = start;
+    let mut next = start;
+    let mut waits = 0;
     while next < end {
         let answer = fetch(&mut connection, &request(partition, next)).await?;
         // A follower sends a consumer without a rack to the leader, instead of telling it that it is out of range.

@@ -41,7 +41,8 @@ impl SwarmRun<'_> {
         if self.setup.choice.may_lose_records() {
             return Ok(None);
         }
-        let (env, random) = (&self.clients[1], Random::new(self.focused.next_u64()));
+        let env = &self.clients[1];
+        let random = Random::new(self.focused.next_u64());
         let run = tier_reader::run(env.clone(), self.setup.clone(), first, random);
         Ok(Some(spawn(env, "archivist", run)))
     }

@@ -27,7 +27,8 @@ pub struct AcceptLoss {
 }
 
 pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandResult {
-    let (mut count, mut exit) = (0, Exit::Done);
+    let mut count = 0;
+    let mut exit = Exit::Done;
     let cluster = admin.describe_cluster().await?;
     for word in &flags.partitions {
         let partitions = partitions_of(admin, word).await?;

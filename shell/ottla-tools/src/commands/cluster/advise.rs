@@ -21,7 +21,8 @@ pub(super) async fn advise(admin: &Admin<OsEnv>, format: Format) -> CommandResul
     let risks = risks(admin, &status).await?;
     let listed =
         risks.iter().map(|one| json!({ "risk": one.risk, "of": one.places, "cure": one.fix }));
-    let (up, mut unknown) = (facts::responsive_brokers(&status), Vec::new());
+    let up = facts::responsive_brokers(&status);
+    let mut unknown = Vec::new();
     let brokers = status.nodes.iter().filter(|node| node.broker.is_some());
     unknown.extend(
         brokers.filter(|node| !up.contains(&node.id)).map(|node| format!("node {}", node.id)),
@@ -62,8 +63,10 @@ pub(super) async fn risks(
             let set = entries.filter_map(|entry| Some(Setting::flag(&*entry.name, &*entry.value?)));
             settings = Some(Layers::new(set));
         }
-        let (rack, address) = (node.rack.clone(), node.address.clone());
-        let (is_broker, is_voter) = (node.broker.is_some(), node.is_voter);
+        let rack = node.rack.clone();
+        let address = node.address.clone();
+        let is_broker = node.broker.is_some();
+        let is_voter = node.is_voter;
         nodes.insert(node.id, AdvisedNode { is_broker, is_voter, rack, address, settings });
     }
     Ok(rules::risks(&nodes, &topics))

@@ -29,7 +29,8 @@ pub(super) async fn elect(admin: &Admin<OsEnv>, flags: &Elect) -> CommandResult 
     }
     let wanted = if flags.partitions.is_empty() { None } else { Some(named.as_slice()) };
     let outcomes = admin.elect_leaders(election, wanted).await?;
-    let (mut elected, mut failed) = (0, 0);
+    let mut elected = 0;
+    let mut failed = 0;
     for (partition, outcome) in outcomes {
         match outcome {
             Ok(()) => elected += 1,

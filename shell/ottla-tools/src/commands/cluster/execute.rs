@@ -33,7 +33,8 @@ pub(super) async fn execute(
     rate: Option<u64>,
     at_once: usize,
 ) -> CommandResult<usize> {
-    let (admin, leaving) = (planner.admin, planner.leaving);
+    let admin = planner.admin;
+    let leaving = planner.leaving;
     let mut throttle = MoveThrottle::new(admin, rate).await?;
     let moving = admin.list_reassignments().await?.into_iter().filter(|(_, moving)| {
         rate.is_some() || leaving.is_some_and(|id| moving.removing.contains(&id))
@@ -144,7 +145,8 @@ async fn assign_log_dir(
     broker: i32,
     path: &Str,
 ) -> CommandResult<()> {
-    let (name, partitions) = (proposed.topic.clone(), vec![proposed.partition]);
+    let name = proposed.topic.clone();
+    let partitions = vec![proposed.partition];
     let topics = vec![AlterReplicaLogDirTopic { name, partitions, ..Default::default() }];
     let dirs = vec![AlterReplicaLogDir { path: path.clone(), topics, ..Default::default() }];
     let request = AlterReplicaLogDirsRequest { dirs, ..Default::default() };
@@ -213,11 +215,13 @@ async fn until_done(
     partitions: &[TopicPartition],
     mut report: impl FnMut(usize),
 ) -> CommandResult<()> {
-    let (mut before, mut named) = (usize::MAX, BTreeSet::new());
+    let mut before = usize::MAX;
+    let mut named = BTreeSet::new();
     loop {
         let moving = admin.list_reassignments().await?;
         let mine = partitions.iter().filter_map(|partition| moving.get(partition));
-        let (mut moves_in_progress, mut left) = (false, 0);
+        let mut moves_in_progress = false;
+        let mut left = 0;
         for reassignment in mine.clone() {
             moves_in_progress = true;
             left += reassignment.adding.len();

@@ -139,6 +139,7 @@ pub(super) fn test_topic(
         error_code: 0,
     };
     let partitions = (0..).zip(replicas).map(partition).collect();
-    let (name, id) = (Str::from_static(name), ottla_protocol::Uuid::ONE);
+    let name = Str::from_static(name);
+    let id = ottla_protocol::Uuid::ONE;
     (Topic { name, id, is_internal: false, error_code: 0, partitions }, min_insync)
 }

@@ -17,7 +17,8 @@ const ADVICE_MAX: Duration = Duration::from_millis(600);
 
 pub(super) async fn health(admin: &Admin<OsEnv>, format: Format) -> CommandResult {
     let status = admin.cluster_status().await?;
-    let (problems, notes) = (status.problems(), status.notes());
+    let problems = status.problems();
+    let notes = status.notes();
     output::print(&match format {
         Format::Text => text(&problems, &notes),
         Format::Json => format!("{:#}\n", json(&problems, &notes)),

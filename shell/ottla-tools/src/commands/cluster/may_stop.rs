@@ -33,7 +33,8 @@ pub struct MayStop {
 type StopImpact = (&'static str, Vec<String>);
 
 pub(super) async fn may_stop(admin: &Admin<OsEnv>, flags: &MayStop) -> CommandResult {
-    let (id, status) = (flags.id, admin.cluster_status().await?);
+    let id = flags.id;
+    let status = admin.cluster_status().await?;
     let node = status.nodes.iter().find(|node| node.id == id);
     if node.is_none() && status.quorum.is_some() {
         return Err(Failure::NotFound(format!("the cluster has no node {id}")));

@@ -58,7 +58,8 @@ pub(super) struct MoveProposal {
 impl<'a> MovePlanner<'a> {
     /// Creates a planner that balances the cluster with all of the default goals.
     pub(super) async fn for_balance(admin: &'a Admin<OsEnv>) -> CommandResult<MovePlanner<'a>> {
-        let (goals, named) = (PlanGoals::default(), BTreeSet::new());
+        let goals = PlanGoals::default();
+        let named = BTreeSet::new();
         let mut planner = MovePlanner {
             admin,
             leaving: None,
@@ -146,7 +147,8 @@ impl<'a> MovePlanner<'a> {
                 self.warn_of_unresponsive(node.id, "does not answer");
             }
             let future = if broker.is_closed { BrokerFuture::Leaves } else { BrokerFuture::Stays };
-            let (rack, is_up) = (node.rack.map(Into::into), answers && broker.is_unfenced);
+            let rack = node.rack.map(Into::into);
+            let is_up = answers && broker.is_unfenced;
             brokers.insert(node.id, BrokerView { rack, is_up, future, ..BrokerView::default() });
         }
         if let Some(id) = self.leaving {
@@ -206,7 +208,8 @@ impl MoveProposal {
 
 /// Asks one broker for the report on its load that the planner needs. The report is an Ottla extension of DescribeLogDirs.
 pub(super) async fn load(admin: &Admin<OsEnv>, broker: i32) -> Result<BrokerLoad, String> {
-    let (client, target) = (admin.client(), Target::Broker(broker));
+    let client = admin.client();
+    let target = Target::Broker(broker);
     let answer = async {
         let request = BrokerLoad::question(client.version::<DescribeLogDirsRequest>(target).await?);
         client.call(target, Lane::default(), &request, Duration::ZERO).await

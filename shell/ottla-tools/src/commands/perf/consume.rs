@@ -157,7 +157,8 @@ impl ConsumeBenchmark<'_> {
         };
         let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |b| b.len() as u64);
         let counted = records.iter().filter(wanted).take(left);
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for record in counted {
             count += 1;
             bytes += length(&record.key) + length(&record.value);

@@ -57,7 +57,8 @@ async fn latency(client: Client<OsEnv>, flags: &PerfLatency) -> CommandResult {
     let consumer = at_the_end(&client, &topic).await?;
     let producer = Arc::new(Producer::new(client, options(flags, time_limit))?);
     let schedule = SendSchedule { rate: flags.rate };
-    let (payload, run) = (payload(&env, flags.record_bytes as usize), env.random_u64());
+    let payload = payload(&env, flags.record_bytes as usize);
+    let run = env.random_u64();
     let begin = env.now();
     let plan = LoadPlan {
         topic,
@@ -73,7 +74,9 @@ async fn latency(client: Client<OsEnv>, flags: &PerfLatency) -> CommandResult {
     let expected = Arc::new(AtomicU64::new(u64::MAX));
     let (done, read) = oneshot::channel();
     let reader = {
-        let (env, expected, received) = (env.clone(), expected.clone(), received.clone());
+        let env = env.clone();
+        let expected = expected.clone();
+        let received = received.clone();
         async move {
             let ended = read_back(&env, consumer, run, &expected, &received).await;
             let _ = done.send(ended);

@@ -64,13 +64,16 @@ pub(super) async fn send(
     progress: &Meter,
     signals: &mut ShutdownSignals,
 ) -> CommandResult<Option<Exit>> {
-    let (limit, records) = (plan.limit, plan.records);
+    let limit = plan.limit;
+    let records = plan.records;
     let shared = Arc::new(LoadShared::default());
     let (in_flight, arriving) = mpsc::channel(IN_FLIGHT_MAX);
     let (done, ended) = oneshot::channel();
     let settling = env.spawn("perf-settle", await_acks(arriving, meter.clone()));
     let sending = {
-        let (clock, producer, own) = (env.clone(), producer.clone(), shared.clone());
+        let clock = env.clone();
+        let producer = producer.clone();
+        let own = shared.clone();
         let work = async move {
             let sent = send_all(&clock, &producer, plan, &own, in_flight).await;
             let _ = done.send(sent);

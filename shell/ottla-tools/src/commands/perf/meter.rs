@@ -65,7 +65,8 @@ impl MeterState {
 impl Meter {
     /// An empty meter for a run that begins at `begin`.
     pub(super) fn new(begin: MonoTime) -> Meter {
-        let (all, recent) = (MeterTally::new(), MeterTally::new());
+        let all = MeterTally::new();
+        let recent = MeterTally::new();
         let counted =
             MeterState { begin, last: begin, reported: begin, all, recent, first_failure: None };
         Meter { counted: Mutex::new(counted) }

@@ -16,7 +16,8 @@ impl OpenDocument {
 
     /// Adds a line. Returns the collected text once all its brackets are closed, or once it is longer than `bytes_max`.
     pub(super) fn add(&mut self, line: Vec<u8>, bytes_max: usize) -> Option<Vec<u8>> {
-        let (mut in_string, mut is_escaped) = (false, false);
+        let mut in_string = false;
+        let mut is_escaped = false;
         for byte in &line {
             match byte {
                 _ if std::mem::take(&mut is_escaped) => {}
@@ -43,7 +44,8 @@ impl OpenDocument {
 /// The items of a JSON array, each with the number of lines before it.
 pub(super) fn items(text: &[u8]) -> Option<Vec<(u64, Vec<u8>)>> {
     let items: Vec<&RawValue> = serde_json::from_slice(text).ok()?;
-    let (mut counted, mut lines) = (0, 0);
+    let mut counted = 0;
+    let mut lines = 0;
     let each = items.into_iter().map(|item| {
         let start = item.get().as_ptr().addr() - text.as_ptr().addr();
         lines += text[counted..start].iter().filter(|byte| **byte == b'\n').count() as u64;

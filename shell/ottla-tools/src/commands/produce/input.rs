@@ -426,7 +426,8 @@ fn kept(flags: &Produce) -> KeptFields {
 }
 
 fn text_record(line: &[u8], separator: &[u8], topic: &Str) -> Result<ProducerRecord, String> {
-    let (mut key, mut value) = (None, line);
+    let mut key = None;
+    let mut value = line;
     if !separator.is_empty() {
         let at = line.windows(separator.len()).position(|part| part == separator);
         let missing = || {

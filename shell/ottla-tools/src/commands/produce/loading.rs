@@ -56,7 +56,8 @@ impl SentRows {
             while self.failure.is_none()
                 && let Some(record) = input.next()
             {
-                let (record, row) = (record?, input.finished_lines());
+                let record = record?;
+                let row = input.finished_lines();
                 let is_large = input::size(&record) > LARGE_BYTES;
                 self.open.push((row, producer.send(record).await?));
                 if is_large {

@@ -63,7 +63,8 @@ pub(super) async fn produce(
     };
     let mut input = InputRecords::new(&env, Some(client.clone()), topic, flags).await?;
     let mut writer = TransactionWriter::open(client, options).await?;
-    let (unit, mut committed) = (flags.input.unit(), 0);
+    let unit = flags.input.unit();
+    let mut committed = 0;
     loop {
         let transaction = writer.begin().await.inspect_err(|_| explain(unit, committed))?;
         let mut deliveries = Vec::new();

@@ -131,7 +131,8 @@ impl OriginalRecords {
         }
         self.consumer.assign([partition.clone()]);
         self.consumer.seek(partition, offset)?;
-        let (env, after) = (self.client.env(), self.client.options().api_timeout);
+        let env = self.client.env();
+        let after = self.client.options().api_timeout;
         let deadline = env.now() + after;
         while env.now() <= deadline {
             self.recent = self.consumer.poll(POLL).await?;

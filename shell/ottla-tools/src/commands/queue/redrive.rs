@@ -43,7 +43,8 @@ const DEAD_LETTER_HEADER: &str = "__dlq.errors.";
 const ORIGINS_MAX: usize = 1_000_000;
 
 pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandResult {
-    let (client, group) = (admin.client(), Str::from(&flags.group));
+    let client = admin.client();
+    let group = Str::from(&flags.group);
     let settings = super::own_settings(&admin, &group).await?;
     let Some(topic) = super::setting(&settings, super::DEAD_LETTER_KEY) else {
         let key = super::DEAD_LETTER_KEY;
@@ -68,8 +69,8 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
     dead_letters.assign(partitions);
     // Do not limit the size here: the topics have their own limits, and have accepted these records before.
     let options = ProducerOptions { request_bytes_max: usize::MAX, ..ProducerOptions::default() };
-    let (producer, originals) =
-        (Producer::new(client.clone(), options)?, OriginalRecords::new(client));
+    let producer = Producer::new(client.clone(), options)?;
+    let originals = OriginalRecords::new(client);
     let mut redrive = Redriver {
         flags,
         admin: &admin,
@@ -152,7 +153,9 @@ impl Redriver<'_> {
         let place = |dead_letter: &ConsumedRecord| {
             TopicPartition::new(&dead_letter.topic, dead_letter.partition)
         };
-        let (mut deliveries, mut left, mut result) = (Vec::new(), Vec::new(), Ok(()));
+        let mut deliveries = Vec::new();
+        let mut left = Vec::new();
+        let mut result = Ok(());
         for dead_letter in polled {
             let is_due = dead_letter.offset < self.ends[&place(dead_letter)];
             if result.is_err() || !is_due || !self.has_room(deliveries.len()) {

@@ -67,8 +67,8 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &ResetFlags) -> CommandResul
     if !flags.dry_run {
         admin.set_share_group_offsets(&name, &starts).await?;
     }
-    let (mut table, mut objects) =
-        (table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]), Vec::new());
+    let mut table = table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
+    let mut objects = Vec::new();
     for (one @ TopicPartition { topic, partition }, after) in &starts {
         let before = before.get(one).and_then(|offset| offset.start);
         table.add_row([

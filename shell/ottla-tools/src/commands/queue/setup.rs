@@ -198,7 +198,8 @@ pub(super) async fn set_dead_letters(
         pair("errors.deadletterqueue.copy.record.enable", "true"),
         pair("ottla.share.dead.letters.keep.headers", "true"),
     ];
-    let (changes, group) = (changes.map(set), Resource::Group(group.clone()));
+    let changes = changes.map(set);
+    let group = Resource::Group(group.clone());
     match admin.alter_configs(&group, &changes, false).await {
         // Apache Kafka does not know the last key in `changes`, so retry without it.
         Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {

@@ -45,7 +45,8 @@ pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResu
         };
         let offsets = admin.share_group_offsets(&group.group).await?;
         let topics = Vec::from_iter(BTreeSet::from_iter(offsets.keys().map(|one| &*one.topic)));
-        let (members, lag) = (group.members.len(), total_lag(&offsets));
+        let members = group.members.len();
+        let lag = total_lag(&offsets);
         table.add_row([
             &*group.group,
             &*group.state,
@@ -193,7 +194,8 @@ impl QueueReport {
         let counts = self.members_by_partition();
         let partitions = self.offsets.iter().map(|(one, offset)| {
             let members = counts.get(one).unwrap_or(&0).to_string();
-            let (start, lag) = (number(offset.start), number(offset.lag));
+            let start = number(offset.start);
+            let lag = number(offset.lag);
             let [held, waiting, retried] =
                 [0, 1, 2].map(|at| number(self.live.get(one).map(|live| live[at])));
             vec![

@@ -44,7 +44,8 @@ pub(super) async fn set_missing(
         }
         Some(_) => {}
     }
-    let (from, now_ms) = (from.unwrap_or(Position::Beginning), admin.client().env().wall_ms());
+    let from = from.unwrap_or(Position::Beginning);
+    let now_ms = admin.client().env().wall_ms();
     let mut starts =
         position::find(admin, &missing, from, Isolation::ReadUncommitted, now_ms).await?;
     // Finding the offsets may have waited for leaders. Check again, so that the progress that another worker has made in the

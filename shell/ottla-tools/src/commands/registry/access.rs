@@ -118,7 +118,9 @@ impl RegistryClient {
             .and_then(|security| security.tls);
         let login =
             RegistryLogin::read(&settings, addresses.iter().all(RegistryAddress::is_private))?;
-        let (env, timeout, bootstrap) = (self.env.clone(), self.timeout, self.bootstrap.clone());
+        let env = self.env.clone();
+        let timeout = self.timeout;
+        let bootstrap = self.bootstrap.clone();
         Ok(Self { env, addresses, tls, login, timeout, is_guessed: false, bootstrap, settings })
     }
 

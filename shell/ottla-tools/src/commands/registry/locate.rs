@@ -92,13 +92,15 @@ impl RegistryClient {
         if !self.is_guessed {
             return Ok(self);
         }
-        let (cluster, bootstrap) = (client.cluster(), &self.bootstrap);
+        let cluster = client.cluster();
+        let bootstrap = &self.bootstrap;
         let is_named = |broker: &Broker| {
             cluster.brokers.len() == 1 || bootstrap.split(',').next() == Some(&broker.address())
         };
         let mut brokers: Vec<_> = cluster.brokers.values().collect();
         brokers.sort_by_key(|broker| !is_named(broker));
-        let (mut tried, mut failure) = (Vec::new(), None);
+        let mut tried = Vec::new();
+        let mut failure = None;
         for broker in brokers.into_iter().take(BROKERS_MAX) {
             let host = match is_named(broker) {
                 true => bootstrap_host(bootstrap).to_owned(),

@@ -108,8 +108,8 @@ impl SchemaFileCheck {
     }
 
     fn report(&self, reasons: &[String]) -> Exit {
-        let (file, compared) =
-            (self.file.display().to_string(), self.subject.is_some() || !self.against.is_empty());
+        let file = self.file.display().to_string();
+        let compared = self.subject.is_some() || !self.against.is_empty();
         let verdict = match (reasons.is_empty(), compared) {
             (true, true) => "is compatible",
             (true, false) => "is valid",

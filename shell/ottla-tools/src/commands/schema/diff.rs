@@ -142,7 +142,8 @@ fn hunks(old: &str, new: &str) -> String {
     let mut text = String::new();
     for hunk in found.into_inner().into_inner().into_grouped_ops(CONTEXT_LINES) {
         let [removed, added] = [DiffOp::old_range, DiffOp::new_range].map(|lines_of| {
-            let (start, count) = (lines_of(&hunk[0]).start, hunk.iter().flat_map(lines_of).count());
+            let start = lines_of(&hunk[0]).start;
+            let count = hunk.iter().flat_map(lines_of).count();
             match count {
                 0 => format!("{start},0"),
                 1 => format!("{}", start + 1),

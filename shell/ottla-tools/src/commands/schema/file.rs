@@ -83,7 +83,8 @@ pub(super) fn read_imports(imports: &[(String, String)]) -> CommandResult<Vec<(S
 }
 
 fn read_text(path: &Path) -> CommandResult<String> {
-    let (name, mut bytes) = (path.display().to_string(), Vec::new());
+    let name = path.display().to_string();
+    let mut bytes = Vec::new();
     let unreadable =
         |fault: &dyn std::fmt::Display| Failure::Input(format!("cannot read {name}: {fault}"));
     let file = open_input(if name == "-" { Path::new("/dev/stdin") } else { path });

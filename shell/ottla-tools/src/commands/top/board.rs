@@ -47,7 +47,8 @@ impl Dashboard {
 
 /// Formats a number with at most four digits and an SI prefix: `0.5`, `950`, `12.3k`.
 pub(super) fn count(number: f64) -> String {
-    let (mut number, mut prefixes) = (number, ["", "k", "M", "G", "T", "P", "E"].as_slice());
+    let mut number = number;
+    let mut prefixes = ["", "k", "M", "G", "T", "P", "E"].as_slice();
     while number >= 999.5 && prefixes.len() > 1 {
         (number, prefixes) = (number / 1e3, &prefixes[1..]);
     }

@@ -36,7 +36,8 @@ impl TopSampler {
     pub(super) async fn take(&mut self) -> ottla_client::Result<()> {
         let (traffic, survey) =
             tokio::join!(self.admin.traffic(), self.admin.survey_groups(&|_| true));
-        let (traffic, now) = (traffic?, self.admin.client().env().now());
+        let traffic = traffic?;
+        let now = self.admin.client().env().now();
         self.survey = survey?;
         self.trends.add(&self.survey, (now - MonoTime::default()).as_millis() as i64);
         if let Some(earliest) = self.traffic.front() {
@@ -105,7 +106,8 @@ impl TopSampler {
     fn topics(&self) -> DashboardTable {
         let rows =
             self.rates.iter().filter(|(name, _)| !name.starts_with("__")).map(|(name, topic)| {
-                let (written, out) = (topic.written, topic.bytes_out);
+                let written = topic.written;
+                let out = topic.bytes_out;
                 let cells = vec![
                     name.to_string(),
                     count(written.records),

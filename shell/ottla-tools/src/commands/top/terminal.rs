@@ -25,7 +25,8 @@ impl FullScreen {
     /// Writes only the cells that have changed.
     pub(super) fn draw(&mut self, fill: impl FnOnce(&mut Buffer)) -> io::Result<()> {
         let (width, height) = terminal::size()?;
-        let (mut next, mut out) = (Buffer::empty(Rect::new(0, 0, width, height)), Vec::new());
+        let mut next = Buffer::empty(Rect::new(0, 0, width, height));
+        let mut out = Vec::new();
         if next.area != self.displayed.area {
             queue!(out, SetAttribute(Attribute::Reset), Clear(ClearType::All))?;
             self.displayed = next.clone();

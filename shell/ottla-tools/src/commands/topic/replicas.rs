@@ -35,7 +35,8 @@ pub(super) async fn raise(
     let env = admin.client().env();
     let topic = admin.describe_topic(name).await?;
     let mut placer = ReplicaPlacer::new(admin, &topic).await?;
-    let (mut last_printed, mut last_able) = (None, env.now());
+    let mut last_printed = None;
+    let mut last_able = env.now();
     loop {
         // List the reassignments before describing the topic. One that finishes in between then counts as running, and is not
         // planned again.

@@ -31,8 +31,10 @@ struct CatConsumer<'a> {
 }
 
 pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
-    let (flags, printer) = (&call.flags, CatPrinter::of(&call.flags)?);
-    let (mut start, mut stop_ms) = ((!flags.has("G")).then_some(Position::Beginning), None);
+    let flags = &call.flags;
+    let printer = CatPrinter::of(&call.flags)?;
+    let mut start = (!flags.has("G")).then_some(Position::Beginning);
+    let mut stop_ms = None;
     for text in flags.all("o") {
         match text.split_once('@') {
             Some(("e", ms)) => stop_ms = Some(parsed("o", ms)?),
@@ -87,7 +89,8 @@ async fn scope(flags: &ScriptFlags, admin: &OsAdmin) -> ScriptOutcome<ReadScope>
 impl CatConsumer<'_> {
     async fn copy(&mut self, printer: &CatPrinter) -> ScriptOutcome {
         const POLL: Duration = Duration::from_millis(100);
-        let (limit, mut count) = (super::count(&self.call.flags)?, 0);
+        let limit = super::count(&self.call.flags)?;
+        let mut count = 0;
         self.take_new_partitions().await?;
         while count < limit
             && !self.is_done()
@@ -98,7 +101,9 @@ impl CatConsumer<'_> {
                 self.take_new_partitions().await?;
                 continue;
             }
-            let (mut out, mut unwritten, mut result) = (Vec::new(), Vec::new(), Ok(()));
+            let mut out = Vec::new();
+            let mut unwritten = Vec::new();
+            let mut result = Ok(());
             let cluster = self.admin.client().cluster();
             for record in &records {
                 let partition = TopicPartition::new(&record.topic, record.partition);
@@ -142,7 +147,8 @@ impl CatConsumer<'_> {
     }
 
     fn is_done(&self) -> bool {
-        let (consumer, flags) = (&self.reader.following.consumer, &self.call.flags);
+        let consumer = &self.reader.following.consumer;
+        let flags = &self.call.flags;
         let is_at_end = |one| {
             consumer.position(one).zip(self.ends.get(one)).is_some_and(|(at, end)| at >= *end)
         };

@@ -55,11 +55,9 @@ fn print(call: &ScriptCall, cluster: &Cluster) {
             error(" ", topic.error_code, "")
         );
         for one in &topic.partitions {
-            let (replicas, isr, error) = (
-                joined(&one.replicas, ","),
-                joined(&one.isr, ","),
-                error(", ", one.error_code, ""),
-            );
+            let replicas = joined(&one.replicas, ",");
+            let isr = joined(&one.isr, ",");
+            let error = error(", ", one.error_code, "");
             say!(
                 call,
                 "    partition {}, leader {}, replicas: {replicas}, isrs: {isr}{error}",

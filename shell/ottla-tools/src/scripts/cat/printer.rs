@@ -36,7 +36,8 @@ impl CatPrinter {
         );
         let template =
             Some(Template::parse(flags.text("f")?.unwrap_or(&usual))?).filter(|_| !flags.has("J"));
-        let (mut key, mut value) = ("s", "s");
+        let mut key = "s";
+        let mut value = "s";
         for text in flags.all("s") {
             match text.split_once('=') {
                 Some(("key", letters)) => key = letters,
@@ -76,10 +77,8 @@ impl CatPrinter {
             }
             _ => Ok(bytes.clone()),
         };
-        let (key, value) = (
-            unpacked(&record.key, &self.key_format)?,
-            unpacked(&record.value, &self.value_format)?,
-        );
+        let key = unpacked(&record.key, &self.key_format)?;
+        let value = unpacked(&record.value, &self.value_format)?;
         if let Some(template) = &self.template {
             let texts = [&key, &value].map(|bytes| {
                 bytes.as_deref().filter(|bytes| !bytes.is_empty()).unwrap_or(self.null)
@@ -121,7 +120,8 @@ impl CatPrinter {
 /// Unpacks bytes into text by the format letters of `-s`. Returns `None` if there are too few bytes for the format, or if bytes are
 /// left where `$` demands the end.
 fn unpack(mut bytes: &[u8], letters: &str) -> Option<Vec<u8>> {
-    let (mut out, mut is_little_endian) = (Vec::new(), false);
+    let mut out = Vec::new();
+    let mut is_little_endian = false;
     for letter in letters.chars() {
         match letter {
             '<' | '>' => is_little_endian = letter == '<',

@@ -16,7 +16,8 @@ use crate::text_input::LINE_BYTES_MAX;
 
 pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let flags = &call.flags;
-    let (record, mut left) = (records(call, admin).await?, super::count(flags)?);
+    let record = records(call, admin).await?;
+    let mut left = super::count(flags)?;
     let (key_end, record_end) = super::delimiters(flags)?;
     if flags.has("l") && flags.words.len() > 1 {
         return usage("-l takes one file");
@@ -32,7 +33,8 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
             return Ok(false);
         }
         let mut file = flags.words.first().map(|path| files::open(path)).transpose()?;
-        let (mut unfinished, mut has_ended) = (Vec::new(), false);
+        let mut unfinished = Vec::new();
+        let mut has_ended = false;
         while !has_ended && left > 0 {
             let mut piece = Vec::new();
             match &mut file {
@@ -95,8 +97,8 @@ async fn records(
     });
     let (headers, fixed_key): (Vec<_>, _) =
         (headers.collect(), flags.get::<String>("k")?.map(Bytes::from));
-    let (partition, keeps_empty) =
-        (flags.get::<i32>("p")?.filter(|index| *index >= 0), !flags.has("Z"));
+    let partition = flags.get::<i32>("p")?.filter(|index| *index >= 0);
+    let keeps_empty = !flags.has("Z");
     Ok(move |key: Option<&[u8]>, value: &[u8]| {
         let nullable = |bytes: &[u8]| {
             (keeps_empty || !bytes.is_empty()).then(|| Bytes::copy_from_slice(bytes))

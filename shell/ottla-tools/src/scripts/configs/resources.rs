@@ -52,7 +52,8 @@ impl ConfiguredKind {
         choice: EntityChoice<'_>,
     ) -> ScriptOutcome {
         const BROKER_DEFAULT: i8 = 3;
-        let (kind, shows_all) = (self.name, call.flags.has("all"));
+        let kind = self.name;
+        let shows_all = call.flags.has("all");
         let names = match choice {
             EntityChoice::All => self.names(call, admin).await?,
             EntityChoice::Default => vec![String::new()],

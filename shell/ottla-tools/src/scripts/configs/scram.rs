@@ -80,7 +80,8 @@ fn request(
             "{key} is not SCRAM-SHA-256 or SCRAM-SHA-512; change quotas in a call of their own"
         ));
     };
-    let (mut request, mechanism) = (AlterUserScramCredentialsRequest::default(), scram.code());
+    let mut request = AlterUserScramCredentialsRequest::default();
+    let mechanism = scram.code();
     let Some(value) = value else {
         request.deletions.push(ScramCredentialDeletion { name, mechanism, ..Default::default() });
         return Ok(request);
@@ -93,7 +94,8 @@ fn request(
     let salt = format!("{:016x}{:016x}", call.env.random_u64(), call.env.random_u64());
     let salted_password =
         ScramKeys::salted_password(scram, password, salt.as_bytes(), iterations).0.into();
-    let (iterations, salt) = (iterations.cast_signed(), salt.into());
+    let iterations = iterations.cast_signed();
+    let salt = salt.into();
     request.upsertions.push(ScramCredentialUpsertion {
         name,
         mechanism,

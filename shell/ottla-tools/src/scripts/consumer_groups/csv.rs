@@ -39,8 +39,9 @@ fn planned(line: &str) -> Option<PlannedOffset> {
         let inner = cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
         inner.map_or_else(|| cell.to_owned(), |inner| inner.replace("\"\"", "\""))
     });
-    let (offset, index, topic) =
-        (cells.next()?.parse().ok()?, cells.next()?.parse().ok()?, cells.next()?);
+    let offset = cells.next()?.parse().ok()?;
+    let index = cells.next()?.parse().ok()?;
+    let topic = cells.next()?;
     Some((cells.next(), TopicPartition::new(topic, index), offset))
 }
 
@@ -50,7 +51,8 @@ mod tests {
 
     #[test]
     fn an_export_is_read_back_and_a_bad_line_is_named() {
-        let (group, partition) = ("a, \"b\"", TopicPartition::new("t", 1));
+        let group = "a, \"b\"";
+        let partition = TopicPartition::new("t", 1);
         let text = line(&[group, "t", "1", "7"].map(str::to_owned)) + "t,1,8,\r\n\r\n";
         assert_eq!(
             parse("f", &text),

@@ -87,7 +87,8 @@ fn offsets(group: &GroupDescription, lags: &[PartitionLag], is_verbose: bool) ->
                 "warning: {partition} has no leader that answers, so its end is unknown"
             ));
         }
-        let (committed, owner) = (committed.as_ref(), lag.member.map(|at| &group.members[at]));
+        let committed = committed.as_ref();
+        let owner = lag.member.map(|at| &group.members[at]);
         row![
             group.group,
             partition.topic,

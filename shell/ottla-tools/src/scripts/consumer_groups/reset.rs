@@ -28,7 +28,8 @@ pub(super) async fn run(
     admin: &OsAdmin,
     groups: &BTreeSet<Str>,
 ) -> ScriptOutcome {
-    let (flags, goal) = (&call.flags, goal(call)?);
+    let flags = &call.flags;
+    let goal = goal(call)?;
     if !flags.any(&["topic", "all-topics", "from-file"]) {
         return usage("One of the reset scopes should be defined: --all-topics, --topic.");
     }

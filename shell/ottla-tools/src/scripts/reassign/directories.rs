@@ -26,7 +26,8 @@ impl ReplicaDirectories {
         admin: &OsAdmin,
         brokers: impl Iterator<Item = i32>,
     ) -> ScriptOutcome<Self> {
-        let (cluster, mut found) = (admin.client().cluster(), BTreeMap::new());
+        let cluster = admin.client().cluster();
+        let mut found = BTreeMap::new();
         for broker in BTreeSet::from_iter(brokers.filter(|id| cluster.brokers.contains_key(id))) {
             for directory in requests::log_dirs(admin, broker).await? {
                 for (partition, replica) in requests::replicas_in(&directory) {
@@ -50,10 +51,8 @@ impl ReplicaDirectories {
 
     /// The line of `--verify` for one move.
     pub(super) fn state(&self, partition: &TopicPartition, broker: i32, wanted: &str) -> String {
-        let (replica, place) = (
-            format!("Reassignment of replica {partition}-{broker}"),
-            format!("Partition {partition} on broker {broker}"),
-        );
+        let replica = format!("Reassignment of replica {partition}-{broker}");
+        let place = format!("Partition {partition} on broker {broker}");
         match (self.present(partition, broker), self.future(partition, broker)) {
             (None, _) => format!(
                 "Partition {partition} is not found in any live log dir on broker {broker}."

@@ -14,8 +14,8 @@ use crate::scripts::requests;
 pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let flags = &call.flags;
     flags.one_of(&["broker-list"])?;
-    let (path, ids) =
-        (flags.needed::<String>("topics-to-move-json-file")?, flags.list::<i32>("broker-list")?);
+    let path = flags.needed::<String>("topics-to-move-json-file")?;
+    let ids = flags.list::<i32>("broker-list")?;
     let mut seen = BTreeSet::new();
     if let Some(id) = ids.iter().find(|id| !seen.insert(**id)) {
         return fail(format!("Broker list contains duplicate entries: [{id}]"));

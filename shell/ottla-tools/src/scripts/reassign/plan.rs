@@ -46,7 +46,8 @@ pub(super) fn read(path: &str) -> ScriptOutcome<ReplicaPlan> {
 
 pub(super) fn json(plan: &ReplicaPlan) -> String {
     let entries = plan.iter().map(|(TopicPartition { topic, partition }, one)| {
-        let (topic, brokers) = (quoted(topic), joined(&one.brokers, ","));
+        let topic = quoted(topic);
+        let brokers = joined(&one.brokers, ",");
         let directories = joined(one.directories.iter().map(|path| quoted(path)), ",");
         format!(r#"{{"topic":{topic},"partition":{partition},"replicas":[{brokers}],"log_dirs":[{directories}]}}"#)
     });

@@ -22,8 +22,8 @@ pub(super) async fn set(
     let rate = |flag| {
         call.flags.get::<i64>(flag).map(|rate| rate.and_then(|rate| u64::try_from(rate).ok()))
     };
-    let (between_brokers, between_directories) =
-        (rate("throttle")?, rate("replica-alter-log-dirs-throttle")?);
+    let between_brokers = rate("throttle")?;
+    let between_directories = rate("replica-alter-log-dirs-throttle")?;
     if between_brokers.is_some() || between_directories.is_some() {
         call.line(
             "Warning: You must run --verify periodically, until the reassignment completes, \

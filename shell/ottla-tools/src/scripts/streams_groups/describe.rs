@@ -56,7 +56,8 @@ async fn offsets(
     let starts = requests::offsets(admin, &partitions, OffsetSpec::Earliest).await?;
     let ends = requests::offsets(admin, &partitions, OffsetSpec::Latest).await?;
     let rows = partitions.iter().map(|one| {
-        let (committed, end) = (committed.get(one), ends.get(one));
+        let committed = committed.get(one);
+        let end = ends.get(one);
         let next = committed.map(|at| at.offset).or(starts.get(one).copied());
         row![
             group.group,

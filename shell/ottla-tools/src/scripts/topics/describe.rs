@@ -24,8 +24,8 @@ pub(super) const FILTERS: [&str; 4] = [
 
 pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, topics: &[Topic]) -> ScriptOutcome {
     const DEFAULT_SOURCE: i8 = 5;
-    let (is_filtered, only_overrides) =
-        (call.flags.any(&FILTERS), call.flags.has("topics-with-overrides"));
+    let is_filtered = call.flags.any(&FILTERS);
+    let only_overrides = call.flags.has("topics-with-overrides");
     let moves = match admin.list_reassignments().await {
         // A user may be allowed to describe topics without any right on the cluster, so continue without the reassignments.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
@@ -47,7 +47,8 @@ pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, topics: &[Topic]) 
                 .map(|one| format!("{}={}", one.name, one.value.as_deref().unwrap_or("null")));
             let factor =
                 topic.partitions.first().map_or(0, |first| factor(first, moves.get(&key(first))));
-            let (count, pairs) = (topic.partitions.len(), escape_control(&joined(pairs, ",")));
+            let count = topic.partitions.len();
+            let pairs = escape_control(&joined(pairs, ","));
             say!(
                 call,
                 "Topic: {}\tTopicId: {}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: {pairs}",
@@ -85,7 +86,8 @@ pub(super) async fn print(call: &ScriptCall, admin: &OsAdmin, topics: &[Topic]) 
 }
 
 fn conditions(partition: &Partition, moving: Option<&Reassignment>, min_isr: usize) -> [bool; 4] {
-    let (in_sync, is_offline) = (partition.isr.len(), partition.leader < 0);
+    let in_sync = partition.isr.len();
+    let is_offline = partition.leader < 0;
     [
         in_sync < factor(partition, moving),
         is_offline || in_sync < min_isr,

@@ -132,8 +132,8 @@ impl<'a, D: Disk> ContainerLogins<'a, D> {
 
     pub(super) fn bitnami_users(&mut self) -> Result<(), String> {
         let clients = self.client_users()?;
-        let (brokers, controllers) =
-            (PeerListener::of_brokers(&self.layers), PeerListener::of_controllers(&self.layers));
+        let brokers = PeerListener::of_brokers(&self.layers);
+        let controllers = PeerListener::of_controllers(&self.layers);
         let of_brokers = self.node_login("KAFKA_INTER_BROKER", "user");
         for (listener, mechanism) in self.without_module() {
             let (variable, own, others) = match &listener {

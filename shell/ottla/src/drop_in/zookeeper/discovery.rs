@@ -78,7 +78,8 @@ impl Discovery {
             format!("cannot use the data directory {}: {error}; {advice}", config.data_dir)
         };
         let (past, id) = remembered(config).map_err(on_disk)?;
-        let (env, connect) = (env.clone(), connect.clone());
+        let env = env.clone();
+        let connect = connect.clone();
         let mut discovery =
             Discovery { env, config: config.clone(), connect, session: None, past, id, role: None };
         let role = discovery.wait_for_role().await?;
@@ -289,7 +290,8 @@ impl Discovery {
             }
             None => None,
         };
-        let (named, known) = (session.read(CONTROLLER).await?, known.unwrap_or_default());
+        let named = session.read(CONTROLLER).await?;
+        let known = known.unwrap_or_default();
         self.session = Some(session);
         Ok(named.is_none_or(|text| text.split(',').any(|address| address == known)))
     }
@@ -377,7 +379,8 @@ fn remembered(config: &BrokerConfig) -> io::Result<(PreviousRole, Option<i32>)> 
 
 /// Writes the role down before the data directory is formatted.
 fn remember(config: &BrokerConfig, role: &DiscoveredRole) -> io::Result<()> {
-    let (folder, file) = (Path::new(&config.data_dir), member_file(config));
+    let folder = Path::new(&config.data_dir);
+    let file = member_file(config);
     match role {
         DiscoveredRole::Member(_) => {
             OsDisk.create_dir_all(folder)?;
@@ -400,7 +403,8 @@ fn quorum_lines(config: &BrokerConfig, connect: &Setting) -> String {
     let protocol = config
         .inter_broker_listener()
         .map_or(SecurityProtocol::Plaintext, |listener| listener.protocol);
-    let (port, map) = (SUGGESTED_PORT, "listener.security.protocol.map");
+    let port = SUGGESTED_PORT;
+    let map = "listener.security.protocol.map";
     let mut lines = vec![
         ("process.roles", "broker,controller".to_owned()),
         ("controller.quorum.voters", format!("ID1@HOST1:{port},ID2@HOST2:{port},ID3@HOST3:{port}")),

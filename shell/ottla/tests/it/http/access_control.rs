@@ -112,7 +112,8 @@ fn a_scram_login_ends_with_its_password_and_failures_are_limited() {
         "connection.failed.authentication.delay.ms=0",
         "quota.window.size.seconds=2",
     ]);
-    let (ann, bob) = (node.client().login("ann", "her:pass"), node.client().login("bob", "his"));
+    let ann = node.client().login("ann", "her:pass");
+    let bob = node.client().login("bob", "his");
     assert_eq!(
         node.client().get("/topics").header("www-authenticate"),
         Some(r#"basic realm="ottla", charset="utf-8""#)

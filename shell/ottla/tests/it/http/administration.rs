@@ -39,7 +39,8 @@ fn every_link_leads_to_its_resource() {
     client
         .send("PUT", &node.v3("/broker-configs/log.retention.ms"), r#"{"value":9000000}"#)
         .expect(204);
-    let (mut open, mut seen) = (vec!["/v3/clusters".to_owned()], BTreeSet::new());
+    let mut open = vec!["/v3/clusters".to_owned()];
+    let mut seen = BTreeSet::new();
     let mut kinds = BTreeSet::new();
     while let Some(path) = open.pop() {
         // No replica is being moved.

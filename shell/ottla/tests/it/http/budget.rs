@@ -68,7 +68,8 @@ fn decoded_values_come_in_parts() {
     let body = json!({"value_schema": schema.to_string(), "records": records});
     let writer = client.with("Content-Type: application/vnd.kafka.avro.v2+json");
     writer.send("POST", "/topics/t", &body.to_string()).expect(200);
-    let (instance, mut offsets) = (subscribe(&client, ("g", "i"), "avro", "t"), Vec::new());
+    let instance = subscribe(&client, ("g", "i"), "avro", "t");
+    let mut offsets = Vec::new();
     while offsets.len() < 60 {
         let answer = client.get(&format!("{instance}/records?timeout=30000")).expect(200);
         let records = answer.as_array().unwrap();

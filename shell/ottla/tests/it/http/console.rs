@@ -12,7 +12,8 @@ use super::{WebNode, until, write_numbers};
 #[test]
 fn records_of_aborted_and_open_transactions_are_left_out_or_marked() {
     let node = WebNode::start(&["transaction.state.log.num.partitions=1"]);
-    let (client, address) = (node.client(), node.node.address.to_string());
+    let client = node.client();
+    let address = node.node.address.to_string();
     node.create_topic(&client, "t", 1);
     let written = ottla_env::os::run(Some(1), async |env| {
         let own = Client::new(env, ClientOptions::new(&address));
@@ -61,7 +62,8 @@ fn records_of_aborted_and_open_transactions_are_left_out_or_marked() {
 #[test]
 fn large_records_count_against_the_memory_for_http() {
     let node = WebNode::start(&["ottla.memory.budget=67108864", "message.max.bytes=20000000"]);
-    let (client, address) = (node.client(), node.node.address.to_string());
+    let client = node.client();
+    let address = node.node.address.to_string();
     let cases = [
         (3, Compression::None, 200),
         (8, Compression::None, 503),
@@ -104,8 +106,8 @@ fn a_filter_counts_each_record_without_its_field_once_and_a_download_has_all_hit
     client.with(super::JSON_RECORDS).send("POST", "/topics/t", &body).expect(200);
     for (from, mut next) in [("oldest", "0:0,1:0".to_owned()), ("newest", "0:450,1:450".to_owned())]
     {
-        let (path, mut lacking) =
-            (format!("/console/topics/t/records?from={from}&where=value.n%3E9"), 0);
+        let path = format!("/console/topics/t/records?from={from}&where=value.n%3E9");
+        let mut lacking = 0;
         loop {
             let form = json!({"next": next}).to_string();
             let lines =

@@ -64,10 +64,12 @@ impl EventReader {
 #[test]
 fn a_stream_that_is_cut_after_any_event_resumes_without_loss_or_double() {
     let node = WebNode::start(&[]);
-    let (client, path) = (node.client(), "/topics/t/events?from=earliest");
+    let client = node.client();
+    let path = "/topics/t/events?from=earliest";
     node.create_topic(&client, "t", 3);
     write_numbers(&client, "t", 0..12, 3);
-    let (mut events, mut seen) = (EventReader::open(&client, path), Vec::new());
+    let mut events = EventReader::open(&client, path);
+    let mut seen = Vec::new();
     for round in 1..=6 {
         write_numbers(&client, "t", 6 + 6 * round..12 + 6 * round, 3);
         seen.extend(events.values(round as usize));
@@ -174,7 +176,8 @@ fn all_streams_of_a_topic_share_one_read_of_the_log() {
             page.lines().find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok()).unwrap()
         })
     });
-    let (before, after) = (counts.next().unwrap(), counts.next().unwrap());
+    let before = counts.next().unwrap();
+    let after = counts.next().unwrap();
     assert_eq!(after[1] - before[1], after[0] - before[0]);
 }
 
@@ -191,7 +194,8 @@ fn a_stream_reads_older_records_although_instances_keep_half_of_the_memory() {
 #[test]
 fn a_browser_is_told_to_come_again_after_a_passing_fault() {
     let node = WebNode::start(&["ottla.memory.budget=16777216"]);
-    let (client, mut streams) = (node.client(), Vec::new());
+    let client = node.client();
+    let mut streams = Vec::new();
     let is_refused = |path: &String| {
         streams.push(client.get(path));
         streams.last().unwrap().status == 503

@@ -16,7 +16,8 @@ fn a_field_that_would_be_lost_is_refused_by_name_and_nothing_changes() {
     let client = node.client().with(JSON_RECORDS);
     node.create_topic(&client, "t", 2);
     let instance = subscribe(&client, ("g", "i"), "json", "t");
-    let (stream, offsets) = (node.v3("/topics/t/records"), format!("{instance}/offsets"));
+    let stream = node.v3("/topics/t/records");
+    let offsets = format!("{instance}/offsets");
     let all_acls = "/acls?resource_type=ANY&pattern_type=ANY&operation=ANY&permission=ANY";
     for (method, path, body, name) in [
         ("POST", "/topics/t", r#"{"records":[{"value":1},{"key":"a","Value":1}]}"#, "Value"),
@@ -121,7 +122,8 @@ fn a_record_gets_the_schema_of_its_subject() {
     let client = node.client().with(AVRO_RECORDS);
     let record = r#"{"type":"record","name":"shop.Order","fields":[]}"#;
     for (subject, schema) in [("other-value", r#""int""#), ("t-value", r#""long""#)] {
-        let (path, body) = (format!("/subjects/{subject}/versions"), json!({"schema": schema}));
+        let path = format!("/subjects/{subject}/versions");
+        let body = json!({"schema": schema});
         node.client().send("POST", &path, &body.to_string()).expect(200);
     }
     let v2 = |topic: &str, mut body: Value| {

@@ -29,7 +29,8 @@ fn one_node_takes_a_job_and_another_answers_it() {
     ]);
     let second =
         WebNode::with_flags(&[format!("--join={}", first.node.address), format!("-s{REPLICAS}")]);
-    let (one, other) = (first.client(), second.client());
+    let one = first.client();
+    let other = second.client();
     first.create_topic(&one, "jobs", 1);
     first.run("config set share.delivery.count.limit=2 ottla.share.retry.backoff.ms=0 --group g");
     write_numbers(&one, "jobs", 0..4, 1);

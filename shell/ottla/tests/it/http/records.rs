@@ -167,7 +167,8 @@ fn an_instance_keeps_the_records_for_which_its_client_did_not_wait() {
     let node = WebNode::start(&[]);
     let client = node.client();
     node.create_topic(&client, "t", 1);
-    let (instance, mut stream) = (subscribe(&client, ("g", "i"), "json", "t"), client.connect());
+    let instance = subscribe(&client, ("g", "i"), "json", "t");
+    let mut stream = client.connect();
     let request = client.ask(&mut stream, "GET", &format!("{instance}/records?timeout=30000"), "");
     stream.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
     write_numbers(&client, "t", 0..1, 1);
@@ -234,7 +235,8 @@ fn each_record_of_a_stream_is_answered_before_the_next_is_sent() {
 #[test]
 fn topics_are_created_changed_and_deleted() {
     let node = WebNode::start(&[]);
-    let (client, topic) = (node.client(), node.v3("/topics/t"));
+    let client = node.client();
+    let topic = node.v3("/topics/t");
     let body = r#"{"topic_name":"t","partitions_count":2,"configs":[{"name":"retention.ms","value":"5000000"}]}"#;
     let created = client.send("POST", &node.v3("/topics"), body).expect(201);
     assert_eq!(created["metadata"]["self"], format!("http://{}{topic}", client.address));

@@ -27,7 +27,8 @@ fn on_three_nodes_every_broker_sees_the_caller() {
     let first = start(None);
     let nodes = [start(Some(&first)), start(Some(&first)), first];
     check_all_routes(&nodes[0]);
-    let (admin, nobody) = (user(&nodes[0], "admin"), user(&nodes[0], "nobody"));
+    let admin = user(&nodes[0], "admin");
+    let nobody = user(&nodes[0], "nobody");
     nodes[0].create_topic(&admin, "spread", 3);
     allow(&nodes[0], "nobody", "ALLOW", "WRITE", ("topic", "spread"));
     write_numbers(&nobody, "spread", 0..3, 3);
@@ -92,7 +93,8 @@ fn without_an_authorizer_only_the_user_of_the_brokers_can_name_a_caller() {
 #[test]
 fn a_record_shows_only_the_schemas_that_its_reader_may_see() {
     let node = start(None);
-    let (admin, nobody) = (user(&node, "admin"), user(&node, "nobody"));
+    let admin = user(&node, "admin");
+    let nobody = user(&node, "nobody");
     node.create_topic(&admin, "t", 1);
     allow(&node, "nobody", "ALLOW", "READ", ("topic", "t"));
     for (subject, field) in [("wages-value", "salary"), ("t-value", "own")] {
@@ -117,7 +119,8 @@ fn a_record_shows_only_the_schemas_that_its_reader_may_see() {
 #[test]
 fn an_instance_gives_no_records_that_the_caller_may_not_read_now() {
     let node = start(None);
-    let (admin, nobody) = (user(&node, "admin"), user(&node, "nobody"));
+    let admin = user(&node, "admin");
+    let nobody = user(&node, "nobody");
     node.create_topic(&admin, "t", 1);
     // More records than fit into one response, so the consumer instance buffers the rest.
     write_numbers(&admin, "t", 0..10_001, 1);
@@ -152,7 +155,8 @@ fn a_stream_ends_when_its_caller_loses_the_right() {
 #[test]
 fn a_queue_needs_the_right_to_read_its_group_and_its_topic() {
     let node = start(None);
-    let (admin, worker) = (user(&node, "admin"), user(&node, "nobody"));
+    let admin = user(&node, "admin");
+    let worker = user(&node, "nobody");
     node.create_topic(&admin, "t", 1);
     write_numbers(&admin, "t", 0..1, 1);
     let take = || worker.send("POST", "/queues/g/take", r#"{"topic":"t"}"#);
@@ -232,8 +236,8 @@ fn check_all_routes(node: &WebNode) {
     for (operation, resource) in
         OPERATIONS.iter().flat_map(|operation| RESOURCES.map(|one| (operation, one)))
     {
-        let (only, but) =
-            (format!("only_{operation}_{}", resource.0), format!("but_{operation}_{}", resource.0));
+        let only = format!("only_{operation}_{}", resource.0);
+        let but = format!("but_{operation}_{}", resource.0);
         allow(node, &only, "ALLOW", operation, resource);
         allow(node, &but, "DENY", operation, resource);
         RESOURCES.iter().for_each(|other| allow(node, &but, "ALLOW", "ALL", *other));
@@ -283,7 +287,8 @@ fn check_route(node: &WebNode, case: &RouteCase, right: &Value) {
     if operation.is_empty() {
         // The route checks each resource. A user without rights learns of none, and changes nothing.
         let mut answer = send(&user(node, "nobody"));
-        let (status, text) = (answer.status, answer.text());
+        let status = answer.status;
+        let text = answer.text();
         let is_harmless = matches!(status, 403 | 404)
             || status == 200 && method == "GET" && !text.contains("secret");
         assert!(is_harmless, "{what}: {status} {text}");

@@ -68,7 +68,8 @@ fn damaged_and_large_payloads_cost_no_more_than_the_limits() {
     assert_eq!(send(&vec![0; 2 << 20], 0), ErrorCode::TelemetryTooLarge);
     let many: Vec<u8> = (0..2000).flat_map(|at| gauge(&format!("m{at}"), &[("a", "b")])).collect();
     (0..70).for_each(|_| assert_eq!(send(&many, 0), ErrorCode::None));
-    let (page, of_clients) = (node.get("/metrics"), node.get("/metrics/clients"));
+    let page = node.get("/metrics");
+    let of_clients = node.get("/metrics/clients");
     let shown = of_clients.lines().filter(|line| !line.starts_with('#')).count();
     assert_eq!(value(&page, "ottla_client_metrics_dropped_total") as usize + shown, 70 * 2000);
     assert_eq!(value(&page, r#"ottla_memory_bytes{purpose="client_metrics"}"#) as usize >> 20, 15);

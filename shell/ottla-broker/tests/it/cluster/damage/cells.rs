@@ -124,7 +124,8 @@ impl Cell {
             }
             _ => bytes.len(),
         };
-        let (middle, page) = (len / 2, len / 2 / PAGE * PAGE);
+        let middle = len / 2;
+        let page = len / 2 / PAGE * PAGE;
         let file = disk.open(&path, &OpenOptions::read_write_create()).unwrap();
         let zero = |bytes: Range<usize>| {
             file.write_all_at(&vec![0; bytes.len()], bytes.start as u64).map(|()| bytes)
@@ -138,7 +139,9 @@ impl Cell {
             Damage::Gone => disk.remove_file(&path).map(|()| 0..len),
             Damage::Unreadable => zero(0..len),
         };
-        let (harmed, mut offsets, mut start) = (harmed.unwrap(), BTreeSet::new(), 0);
+        let harmed = harmed.unwrap();
+        let mut offsets = BTreeSet::new();
+        let mut start = 0;
         if self.harm == Damage::Unreadable {
             fail_reads_until_written(env, disk, &path);
         }
@@ -164,7 +167,9 @@ fn fail_reads_until_written(env: &SimEnv, disk: &SimDisk, path: &Path) {
     // rename ends it.
     let fault = if path.ends_with("meta.properties") { fault.until(Call::Rename) } else { fault };
     disk.plan(fault.times(u64::MAX));
-    let (clock, disk, path) = (env.clone(), disk.clone(), path.to_path_buf());
+    let clock = env.clone();
+    let disk = disk.clone();
+    let path = path.to_path_buf();
     env.spawn("sector", async move {
         let is_bad = |bytes: Vec<u8>| bytes.iter().take(PAGE).all(|byte| *byte == 0);
         while disk.after(&LossPlan::kill()).read_file(&path, u64::MAX).is_ok_and(is_bad) {

@@ -63,7 +63,8 @@ fn three_replicas_that_lack_three_different_files_end_whole() {
                 trial.halt(at, Moment::Stopped).await;
             }
             for (at, name) in NAMES[..3].iter().enumerate() {
-                let (disk, folder) = (cluster.sim.disk(name), Path::new("/data/t-0"));
+                let disk = cluster.sim.disk(name);
+                let folder = Path::new("/data/t-0");
                 let names = disk.read_dir(folder).unwrap().into_iter().map(|entry| entry.name);
                 let name =
                     names.filter(|name| name.ends_with(".log")).nth((at + seed as usize) % 3);
@@ -93,7 +94,8 @@ fn a_replica_supplies_records_above_its_high_watermark() {
         }
         cluster.client.sleep(SCRUBBED).await;
         trial.halt(1, Moment::Stopped).await;
-        let (disk, path) = (cluster.sim.disk(NAMES[1]), Path::new(FIRST_SEGMENT));
+        let disk = cluster.sim.disk(NAMES[1]);
+        let path = Path::new(FIRST_SEGMENT);
         let whole = disk.read_file(path, 1 << 20).unwrap();
         trial.flip(1, 4500);
         trial.start(1, &[]).await.unwrap();

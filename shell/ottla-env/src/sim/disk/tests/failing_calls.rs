@@ -13,7 +13,8 @@ const PAGE: usize = 4096;
 fn every_call_fails_with_every_errno_once() {
     let (disk, file) = with_file();
     for errno in Errno::ALL {
-        let (folder, path) = (Path::new("/d"), Path::new("/d/a"));
+        let folder = Path::new("/d");
+        let path = Path::new("/d/a");
         let outcomes = Call::ALL.map(|call| {
             disk.plan(DiskFault::new(errno).on(&[call]));
             let outcome = || match call {

@@ -7,7 +7,8 @@ use super::*;
 
 /// The offset and the bytes of each batch in a segment.
 fn places(disk: &SimDisk, base: i64) -> Vec<(i64, Range<usize>)> {
-    let (bytes, mut end) = (disk.read_file(&segment(base), 1 << 20).unwrap().into(), 0);
+    let bytes = disk.read_file(&segment(base), 1 << 20).unwrap().into();
+    let mut end = 0;
     let place = |(header, batch): (ottla_protocol::records::BatchHeader, bytes::Bytes)| {
         end += batch.len();
         (header.base_offset, end - batch.len()..end)
@@ -38,12 +39,15 @@ fn each_run_of_damaged_batches_can_be_given_up() {
         for base in &history.bases {
             let places = places(&history.disk, *base);
             for run in places.chunks(1).chain(places.windows(3)) {
-                let (first, last) = (&run[0], &run[run.len() - 1]);
-                let (disk, lost) = (history.without(&[]), first.0..last.0 + 1);
+                let first = &run[0];
+                let last = &run[run.len() - 1];
+                let disk = history.without(&[]);
+                let lost = first.0..last.0 + 1;
                 let mut bytes = disk.read_file(&segment(*base), 1 << 20).unwrap();
                 bytes[first.1.start..last.1.end].fill(0);
                 disk.replace_file(&segment(*base), &bytes).unwrap();
-                let (node, case) = (Node::start(&disk), format!("seed {seed}, without {lost:?}"));
+                let node = Node::start(&disk);
+                let case = format!("seed {seed}, without {lost:?}");
                 assert_eq!(give_up(&node, lost.start), std::slice::from_ref(&lost), "{case}");
                 let mut left = history.committed.clone();
                 left.retain(|offset| !lost.contains(offset));

@@ -136,7 +136,8 @@ impl PartitionWorld {
         }
         node.disk.synced = node.disk.synced.max(end.min(node.disk.end()));
         node.disk.stored_high_watermark = node.disk.high_watermark.min(node.disk.synced);
-        let (durable_end, log_end) = (node.disk.synced, node.disk.end());
+        let durable_end = node.disk.synced;
+        let log_end = node.disk.end();
         self.lead(id, leader::LeaderEvent::Durable { durable_end, log_end });
         self.fetch_if_due(id);
     }
@@ -260,7 +261,8 @@ impl PartitionWorld {
             AlterIsrResult::Refused => AlterOutcome::Refused,
             AlterIsrResult::Unknown => AlterOutcome::Unknown,
         };
-        let (leader_epoch, partition_epoch) = (proposal.leader_epoch, proposal.partition_epoch);
+        let leader_epoch = proposal.leader_epoch;
+        let partition_epoch = proposal.partition_epoch;
         let altered = Altered { leader_epoch, partition_epoch, outcome };
         self.lead(id, leader::LeaderEvent::Altered(altered));
     }

@@ -36,7 +36,8 @@ impl PartitionWorld {
     pub(super) fn settle(&mut self, id: i32) {
         let node = &self.nodes[&id];
         let SimRole::Leader(leader) = &node.role else { return };
-        let (mark, epoch) = (leader.high_watermark(), leader.leader_epoch());
+        let mark = leader.high_watermark();
+        let epoch = leader.leader_epoch();
         let enough = leader.has_enough_in_sync();
         // A new leader does not answer consumers until it knows which records of earlier epochs are committed.
         if leader.knows_committed_end() {
@@ -99,7 +100,8 @@ impl PartitionWorld {
                 }
                 follower::FollowerAction::RaiseHighWatermark(mark) => {
                     node.disk.raise(mark);
-                    let (boot, mark) = (node.boot, node.disk.high_watermark);
+                    let boot = node.boot;
+                    let mark = node.disk.high_watermark;
                     let term = 1 << 62 | boot;
                     let from = node.disk.stored_high_watermark.min(mark);
                     let disk = node.disk.clone();

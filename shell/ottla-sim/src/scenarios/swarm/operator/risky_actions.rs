@@ -18,7 +18,8 @@ impl SwarmRun<'_> {
         if !matches!(risky_action, RiskyAction::LastCopy(_)) {
             self.raise_replication_factor(3).await?;
         }
-        let (mut since, mut destroyed) = (self.sim.now().0, BTreeSet::new());
+        let mut since = self.sim.now().0;
+        let mut destroyed = BTreeSet::new();
         self.losses = Some(Kept::default());
         match risky_action {
             RiskyAction::HotBackupAfterKill => self.restore_after_kill(&nodes).await?,
@@ -40,7 +41,8 @@ impl SwarmRun<'_> {
         self.write_everywhere().await?;
         self.stop_once_all_know(&nodes[1..]).await;
         self.take_down(nodes[0], StopMode::Kill).await;
-        let (disk, all) = (self.cluster.disk(nodes[0]), self.cluster.directories(nodes[0]));
+        let disk = self.cluster.disk(nodes[0]);
+        let all = self.cluster.directories(nodes[0]);
         disks::restore(&disk, &backup, all).map_err(|error| error.to_string())?;
         self.start(nodes[0]);
         self.until_serves(nodes[0]).await
@@ -53,7 +55,8 @@ impl SwarmRun<'_> {
         self.take_down(nodes[0], StopMode::Stop).await;
         self.probe(&self.clients[0].clone(), &partitions).await?;
         self.stop_once_all_know(&nodes[1..]).await;
-        let (disk, all) = (self.cluster.disk(nodes[1]), self.cluster.directories(nodes[1]));
+        let disk = self.cluster.disk(nodes[1]);
+        let all = self.cluster.directories(nodes[1]);
         disks::wipe(&disk, all).map_err(|error| error.to_string())?;
         for node in self.shuffled(nodes[..2].iter().copied()) {
             self.start(node);

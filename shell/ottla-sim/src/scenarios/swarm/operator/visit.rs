@@ -57,7 +57,8 @@ impl SwarmRun<'_> {
     /// Asks a node to move each of its replicas of the topic `STEADY` to its other log directory. Other nodes are still down, so
     /// the node moves the replicas before it can fetch the records that they lack.
     async fn move_between_directories(&self, node: usize) {
-        let (env, address) = (&self.clients[0], self.cluster.addresses()[node]);
+        let env = &self.clients[0];
+        let address = self.cluster.addresses()[node];
         let Ok(found) = directories::describe(env, address).await else { return };
         for (named, places) in found.replicas.into_iter().filter(|(named, _)| *named.0 == *STEADY) {
             if let Some(other) = found.online.iter().find(|path| !places.contains(*path)) {
@@ -162,7 +163,8 @@ impl SwarmRun<'_> {
         let all = self.cluster.directories(node);
         let one = all[self.focused.index(all.len())];
         let backup = backup.unwrap_or_else(|| disks::back_up(&self.cluster, node));
-        let (disk, listed) = (self.cluster.disk(node), self.cluster.setting(node, LOG_DIRS));
+        let disk = self.cluster.disk(node);
+        let listed = self.cluster.setting(node, LOG_DIRS);
         tracing::info!(?maintenance, one, "the operator works on the node");
         // A node has to notice a missing directory only if that directory has logs.
         let is_missed = disk.read_dir(Path::new(one))?.iter().any(files::is_partition);

@@ -83,7 +83,8 @@ impl SwarmRun<'_> {
         caller: &mut RawClient<SimEnv>,
         queue: QueueWork,
     ) -> Result<Vec<Option<ReadBackState>>, String> {
-        let (began, admin) = (self.sim.now(), self.admin());
+        let began = self.sim.now();
+        let admin = self.admin();
         let mut before = Err(String::new());
         loop {
             let state = stored_states(caller, &admin).await;
@@ -101,7 +102,8 @@ impl SwarmRun<'_> {
     /// Starts a new member of the share group, which must be assigned all partitions and must finish all remaining records.
     async fn drain(&mut self, caller: &mut RawClient<SimEnv>) -> Result<(), String> {
         let mut member = QueueMember::new(&self.clients[0], &self.setup, &mut self.focused);
-        let (began, admin) = (self.sim.now(), self.admin());
+        let began = self.sim.now();
+        let admin = self.admin();
         let mut sessions = BTreeMap::new();
         let shape = ShareFetchRequest {
             max_wait_ms: 100,
@@ -130,7 +132,8 @@ impl SwarmRun<'_> {
                     }
                 }
             }
-            let (states, ends) = (stored_states(caller, &admin).await, ends(&admin, JOBS).await?);
+            let states = stored_states(caller, &admin).await;
+            let ends = ends(&admin, JOBS).await?;
             let mut pairs = states.iter().flatten().zip(ends.values());
             if states.is_ok()
                 && pairs
@@ -151,7 +154,8 @@ impl SwarmRun<'_> {
 
     /// Notes the records of the topic, with their dead letters.
     async fn read_jobs(&self, queue: QueueWork) -> Result<(), String> {
-        let (admin, env) = (self.admin(), &self.clients[0]);
+        let admin = self.admin();
+        let env = &self.clients[0];
         let faults = &self.setup.choice.faults;
         let has_true_clocks =
             !faults.contains(&SwarmFault::ClockJump) && !faults.contains(&SwarmFault::ClockDrift);
@@ -228,7 +232,8 @@ async fn stored_states(
             .state_batches
             .iter()
             .map(|one| (one.first_offset, one.last_offset, one.delivery_state, one.delivery_count));
-        let (state_epoch, start) = (found.state_epoch, found.start_offset);
+        let state_epoch = found.state_epoch;
+        let start = found.start_offset;
         states.push(Some(ReadBackState {
             state_epoch,
             start,
@@ -260,7 +265,8 @@ async fn read_all(
     let ends = ends(admin, topic).await?;
     let options =
         ConsumerOptions { reset: Some(OffsetSpec::Earliest), ..ConsumerOptions::default() };
-    let (mut consumer, mut all) = (Consumer::new(admin.client().clone(), options), Vec::new());
+    let mut consumer = Consumer::new(admin.client().clone(), options);
+    let mut all = Vec::new();
     consumer.assign(ends.keys().cloned());
     for _ in 0..POLLS_MAX {
         if ends.iter().all(|(partition, end)| consumer.position(partition).unwrap_or(0) >= *end) {

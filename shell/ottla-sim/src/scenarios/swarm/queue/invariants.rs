@@ -15,7 +15,8 @@ use super::options::QueueWork;
 
 /// Returns the violated invariants. With `is_drained`, every record must be finished.
 pub(super) fn check(history: &QueueHistory, queue: QueueWork, is_drained: bool) -> Vec<Violation> {
-    let (mut found, judge) = (Vec::new(), QueueJudge { history, queue });
+    let mut found = Vec::new();
+    let judge = QueueJudge { history, queue };
     let mut report = |place: &JobPosition, promise, text: Option<String>| {
         let text = text.map(|text| format!("offset {} of partition {}: {text}", place.1, place.0));
         found.extend(text.map(|text| Violation { promise, text }));
@@ -119,7 +120,8 @@ impl QueueJudge<'_> {
             {
                 return None;
             }
-            let (free, got) = (self.held_until(one, next.got), next.got + ROUNDING);
+            let free = self.held_until(one, next.got);
+            let got = next.got + ROUNDING;
             let promise = match got < free {
                 true => "two_holders",
                 false => (got < free + self.queue.backoff(one.count)).then_some("early")?,

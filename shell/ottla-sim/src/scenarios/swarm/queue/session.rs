@@ -39,8 +39,8 @@ pub(super) struct QueueMember<E: Env> {
 
 impl<E: Env> QueueMember<E> {
     pub(super) fn new(env: &E, setup: &Arc<SwarmSetup>, random: &mut Random) -> Self {
-        let (caller, id) =
-            (RawClient::new(env, setup, random), format!("w{:x}", random.next_u64()).into());
+        let caller = RawClient::new(env, setup, random);
+        let id = format!("w{:x}", random.next_u64()).into();
         QueueMember {
             caller,
             setup: setup.clone(),
@@ -169,7 +169,8 @@ impl<E: Env> WorkerSession<E> {
             }],
             ..shape
         };
-        let (asked, open) = (self.env.now(), self.begin(acks));
+        let asked = self.env.now();
+        let open = self.begin(acks);
         let answer = self
             .connection
             .call(&request, NEWEST)
@@ -231,7 +232,8 @@ impl<E: Env> WorkerSession<E> {
             }],
             ..Default::default()
         };
-        let (asked, open) = (self.env.now(), self.begin(acks));
+        let asked = self.env.now();
+        let open = self.begin(acks);
         let answer = self
             .connection
             .call(&request, NEWEST)
@@ -249,7 +251,9 @@ impl<E: Env> WorkerSession<E> {
 
     fn begin(&mut self, acks: &JobAcks) -> Vec<OpenAck> {
         self.epoch += 1;
-        let (sent, mut history, mut open) = (self.env.now(), self.setup.queue.lock(), Vec::new());
+        let sent = self.env.now();
+        let mut history = self.setup.queue.lock();
+        let mut open = Vec::new();
         for (place, kind) in acks {
             let held = if *kind == ShareAck::Renew {
                 self.held.get(place).copied()
@@ -270,7 +274,8 @@ impl<E: Env> WorkerSession<E> {
 
     /// Records the results of acknowledgements. `codes` has the error code of each partition.
     fn end(&self, asked: MonoTime, open: &[OpenAck], codes: &BTreeMap<i32, i16>) {
-        let (now, mut history) = (self.env.now(), self.setup.queue.lock());
+        let now = self.env.now();
+        let mut history = self.setup.queue.lock();
         history.open_until[self.number] = asked;
         for (place, index) in open {
             let outcome =
@@ -303,11 +308,15 @@ impl<E: Env> WorkerSession<E> {
                 names.insert(record.offset, name_of(&record.value.unwrap_or_default()).to_owned());
             }
         }
-        let (got, mut history) = (self.env.now(), self.setup.queue.lock());
+        let got = self.env.now();
+        let mut history = self.setup.queue.lock();
         for range in &answer.acquired_records {
             for offset in range.first_offset..=range.last_offset {
-                let (place, name) = ((answer.partition_index, offset), names.remove(&offset));
-                let (session, broker, count) = (self.number, self.broker, range.delivery_count);
+                let place = (answer.partition_index, offset);
+                let name = names.remove(&offset);
+                let session = self.number;
+                let broker = self.broker;
+                let count = range.delivery_count;
                 tracing::debug!(session, broker, ?place, count, "a worker gets a record");
                 let deliveries = history.deliveries.entry(place).or_default();
                 self.held.insert(place, deliveries.len());

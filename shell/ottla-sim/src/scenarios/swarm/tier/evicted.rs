@@ -25,7 +25,8 @@ impl SwarmRun<'_> {
         if self.setup.choice.tier.is_none_or(|tier| tier.scrub_interval.is_none()) {
             return;
         }
-        let (began, mut caller) = (self.sim.now(), self.caller());
+        let began = self.sim.now();
+        let mut caller = self.caller();
         while self.sim.now().since(began) < WARM_UP_MAX && evicts(&mut caller).await.is_err() {
             self.sim.sleep(2 * CHECK_INTERVAL).await;
         }
@@ -66,7 +67,8 @@ impl SwarmRun<'_> {
         mut in_order: impl AsyncFnMut() -> Result<(), String>,
     ) -> Result<(), String> {
         let count = || self.store.as_ref().map_or(0, |faulty| faulty.store.objects().len());
-        let (mut began, mut most) = (self.sim.now(), count());
+        let mut began = self.sim.now();
+        let mut most = count();
         while let Err(text) = in_order().await {
             // Restart the time limit while uploads make progress: a leader with hundreds of tiny segments needs a long time for
             // them.
@@ -86,7 +88,9 @@ impl SwarmRun<'_> {
     }
 
     async fn served_logs(&self) -> Result<Vec<ServedLog>, String> {
-        let (env, mut caller, mut served) = (&self.clients[0], self.caller(), Vec::new());
+        let env = &self.clients[0];
+        let mut caller = self.caller();
+        let mut served = Vec::new();
         let reported = self.metadata_of_all(env).await?.swap_remove(0);
         for ((topic, index), (id, _, leader, _, _, replicas)) in reported {
             if topic.starts_with("__") {
@@ -194,7 +198,8 @@ impl SwarmRun<'_> {
         let options = ConsumerOptions { reset: Some(OffsetSpec::Earliest), ..Default::default() };
         let mut consumer = Consumer::new(self.admin().client().clone(), options);
         consumer.assign([partition.clone()]);
-        let (began, mut times) = (self.sim.now(), Vec::new());
+        let began = self.sim.now();
+        let mut times = Vec::new();
         while consumer.position(&partition).is_none_or(|next| next < end) {
             if self.left(began).is_zero() {
                 return Err(format!("liveness: {partition} cannot be read to {end}"));

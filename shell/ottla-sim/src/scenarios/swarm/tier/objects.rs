@@ -71,7 +71,8 @@ impl SwarmRun<'_> {
             }
         }
         for log in served {
-            let (name, tiered) = (log.partition.to_string(), self.tiered_batches(log)?);
+            let name = log.partition.to_string();
+            let tiered = self.tiered_batches(log)?;
             for id in &log.replicas {
                 let own = local.get(&(*id, name.clone())).map_or(&[][..], Vec::as_slice);
                 let own: BatchHashes = own.iter().map(|one| (one.base_offset, one.hash)).collect();
@@ -132,9 +133,11 @@ fn whole_batches(
     bytes: &Bytes,
     may_have_gaps: bool,
 ) -> Result<Vec<Stored>, String> {
-    let (bytes, mut files) = (records_of(object, bytes), Files::default());
+    let bytes = records_of(object, bytes);
+    let mut files = Files::default();
     files::add_batches(&mut files, &bytes);
-    let (mut next, mut has_gap) = (object.offsets.start, false);
+    let mut next = object.offsets.start;
+    let mut has_gap = false;
     for (number, one) in files.batches.iter().enumerate() {
         if next > if number == 0 { one.last_offset } else { one.base_offset } {
             return Err(format!("has {one:?} out of order"));

@@ -67,7 +67,8 @@ impl<'a> FaultyStore<'a> {
 
     fn begin_phase(&self, lasts: Duration) {
         let mut random = self.random.borrow_mut();
-        let (percent, none) = ([20, 50, 100][random.index(3)], StoreTrouble::default());
+        let percent = [20, 50, 100][random.index(3)];
+        let none = StoreTrouble::default();
         let trouble = match random.below(4 + u64::from(self.work.has_hangs)) {
             0 => StoreTrouble { fails: percent, ..none },
             1 => StoreTrouble { loses_answer: percent, ..none },

@@ -108,7 +108,8 @@ impl<E: Env> TierReader<E> {
                 "n{node} says that offset {offset} of {partition} is out of range"
             ));
         }
-        let (at, now) = (place(STEADY, partition.partition), self.caller.env.now());
+        let at = place(STEADY, partition.partition);
+        let now = self.caller.env.now();
         self.setup.recorder.note(now, "archivist", What::Seek { at });
         let mut times = Vec::new();
         for (header, batch) in batches(&answer.records.unwrap_or_default()).map_while(Result::ok) {

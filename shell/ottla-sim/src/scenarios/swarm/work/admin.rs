@@ -54,7 +54,9 @@ pub(super) async fn recreate(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Ra
 /// A request whose response was lost may take effect much later. So a deletion names the topic's id, and cannot hit a
 /// successor. A late creation can only succeed between the two steps, where it does the work of the second.
 pub(in super::super) async fn recreate_once<E: Env>(setup: &SwarmSetup, admin: &Admin<E>) {
-    let (env, who, topic) = (admin.client().env(), "remaker", FLEETING);
+    let env = admin.client().env();
+    let who = "remaker";
+    let topic = FLEETING;
     let former = setup.fleeting_ids.lock().clone();
     let Some(&current) = former.last() else { return };
     setup.topic_generation.fetch_add(1, Ordering::Relaxed);

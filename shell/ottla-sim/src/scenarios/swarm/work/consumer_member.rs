@@ -237,13 +237,16 @@ impl<E: Env> HeartbeatSession<E> {
         let new: Vec<i32> = self.member.target.difference(&self.member.owned).copied().collect();
         for index in new {
             let since = self.env.now().0;
-            let (partition, group) = (TopicPartition::new(STEADY, index), Str::from(CONSUMERS));
+            let partition = TopicPartition::new(STEADY, index);
+            let group = Str::from(CONSUMERS);
             let caller = &mut self.member.caller;
             let Some(node) = caller.coordinator(CoordinatorType::Group, &group).await else {
                 return;
             };
             let Some(o) = committed(caller, node, &group, &partition).await else { return };
-            let (now, at, who) = (self.env.now(), place(STEADY, index), &*self.who);
+            let now = self.env.now();
+            let at = place(STEADY, index);
+            let who = &*self.who;
             let what = What::Committed { group: CONSUMERS, at, o, since };
             self.setup.recorder.note(now, who, what);
             let member = self.member.instance.as_deref().unwrap_or(&self.member.id);

@@ -152,7 +152,8 @@ impl<E: Env> CopySession<E> {
         let mut is_sent = true;
         for (partition, copies) in by_partition {
             for v in &copies {
-                let (now, at) = (self.env.now(), place(COPIES, partition));
+                let now = self.env.now();
+                let at = place(COPIES, partition);
                 self.setup.recorder.note(now, &self.who, What::Send { at, v });
                 self.setup.recorder.note(now, &self.who, What::Part { txn: &txn, v });
             }

@@ -116,7 +116,8 @@ impl<E: Env> MemberSession<E> {
         if self.noted == (member.to_string(), generation, owned.clone()) {
             return;
         }
-        let (now, recorder) = (self.env.now(), &self.setup.recorder);
+        let now = self.env.now();
+        let recorder = &self.setup.recorder;
         recorder.note(now, &self.who, What::Seek { at: RecordPlace::named("", -1) });
         self.read.retain(|partition, _| owned.contains(partition));
         if generation >= 0 {
@@ -139,7 +140,8 @@ impl<E: Env> MemberSession<E> {
         let began = self.env.now();
         self.note_offsets(began, &offsets, |at, o| What::TryCommit { group: GROUP, at, o });
         let committed = offsets.iter().map(|(partition, offset)| {
-            let (leader_epoch, metadata) = (-1, String::new().into());
+            let leader_epoch = -1;
+            let metadata = String::new().into();
             (partition.clone(), Committed { offset: *offset, leader_epoch, metadata })
         });
         let outcome = self.consumer.commit_offsets(&committed.collect()).await;

@@ -55,7 +55,8 @@ impl ObservedLogs {
                 let next = self.logs.len() as LogId;
                 let key = (topic.topic_id, partition.partition_index);
                 let log = *self.logs.entry(key).or_insert(next);
-                let (epoch, leader) = (partition.leader_epoch, partition.leader_id);
+                let epoch = partition.leader_epoch;
+                let leader = partition.leader_id;
                 found.extend(self.leaders.leads(log, epoch, leader).map(|wrong| wrong.to_string()));
             }
         }

@@ -34,7 +34,8 @@ pub(super) async fn write(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Rando
     for round in (0..ROUNDS_MAX).take_while(|_| !setup.is_stopping()) {
         let mut sent = Vec::new();
         for (record, (key, value)) in draw(&setup, &mut random, round) {
-            let (key, value) = (key.map(Bytes::from), value.map(Bytes::from));
+            let key = key.map(Bytes::from);
+            let value = value.map(Bytes::from);
             let whole = ProducerRecord { key, value, ..ProducerRecord::new(TABLE, "") };
             let Ok(delivery) = producer.send(whole).await else { break };
             sent.push((record, delivery));
@@ -60,7 +61,8 @@ pub(super) async fn transact(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Ra
         if !client.begin(random.chance(50), deadline).await {
             continue;
         }
-        let (mut sent, mut commit) = (Vec::new(), !random.chance(ABORT_PERCENT));
+        let mut sent = Vec::new();
+        let mut commit = !random.chance(ABORT_PERCENT);
         for _ in 0..random.between(1, 2) {
             let (records, whole): (Vec<_>, Vec<_>) =
                 draw(&setup, &mut random, round).into_iter().unzip();

@@ -88,7 +88,8 @@ impl<E: Env> TransactionSession<E> {
         let mut is_sent = true;
         for _ in 0..self.random.between(1, BATCHES_MAX) {
             let partition = self.random.below(self.setup.choice.partitions as u64) as i32;
-            let (mut names, mut values) = (Vec::new(), Vec::new());
+            let mut names = Vec::new();
+            let mut values = Vec::new();
             for _ in 0..self.random.between(1, RECORDS_MAX) {
                 let v = format!("{}:{}", self.who, self.sent);
                 self.sent += 1;

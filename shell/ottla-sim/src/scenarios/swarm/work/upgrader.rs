@@ -31,7 +31,8 @@ pub(super) async fn run(env: SimEnv, setup: Arc<SwarmSetup>, mut random: Random)
         let address = setup.nodes[random.index(setup.nodes.len())];
         // A step whose response was lost may have succeeded.
         let Ok(reported) = level(&env, address).await else { continue };
-        let (from, newest) = (reported.max(setup.level.load(Ordering::Relaxed)), newest());
+        let from = reported.max(setup.level.load(Ordering::Relaxed));
+        let newest = newest();
         if from >= newest {
             continue;
         }

@@ -141,7 +141,8 @@ fn of_defaults(nodes: &AdvisedNodes) -> Option<SetupRisk> {
 
 fn of_listeners(nodes: &AdvisedNodes) -> [SetupRisk; 2] {
     let any_settings = nodes.values().find_map(|node| node.settings.as_ref());
-    let (mut open, mut anonymous) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut anonymous = Vec::new();
     for (id, node) in nodes {
         match (&node.settings, any_settings) {
             (Some(settings), _) => {
@@ -179,7 +180,8 @@ fn open_listeners(settings: &Layers) -> impl Iterator<Item = String> {
     let entries = list::elements(settings.set_value("listeners").unwrap_or_default());
     entries.into_iter().filter_map(move |entry| {
         let (name, address) = entry.split_once("://")?;
-        let (name, (host, _)) = (name.to_ascii_uppercase(), address.rsplit_once(':')?);
+        let name = name.to_ascii_uppercase();
+        let (host, _) = address.rsplit_once(':')?;
         let protocol = *protocols.get(&name)?;
         let asks = secured::tls_text(settings, &name, protocol, "ssl.client.auth");
         let has_login = protocol.has_login()

@@ -17,7 +17,9 @@ fn delivery(broker: i32, count: i16, ms: u64, acks: &[(ShareAck, u64)]) -> JobDe
         sent: at(ms),
         outcome: AckOutcome::Confirmed(at(ms + 1)),
     });
-    let (asked, got, name) = (at(ms), at(ms + 1), Some(String::new()));
+    let asked = at(ms);
+    let got = at(ms + 1);
+    let name = Some(String::new());
     JobDelivery { session: 0, broker, count, asked, got, name, acks: acks.collect() }
 }
 
