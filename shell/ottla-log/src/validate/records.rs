@@ -68,9 +68,8 @@ fn check_unpacked(
         return Ok((*skimmed.timestamps.end()).max(-1));
     }
     let mut invalid = InvalidRecords::default();
-    let mut index = 0;
     let mut max_timestamp = -1;
-    for record in RecordRefs::new(header, body) {
+    for (index, record) in (0..).zip(RecordRefs::new(header, body)) {
         let record = record.map_err(|error| Rejection::invalid_record(error.to_string()))?;
         if record.offset_delta != index {
             invalid.add(index, format!(
@@ -85,7 +84,6 @@ fn check_unpacked(
             invalid.add_timestamp(index, record.timestamp, &allowed);
         }
         max_timestamp = max_timestamp.max(record.timestamp);
-        index += 1;
     }
     invalid.into_result().map(|()| max_timestamp)
 }
