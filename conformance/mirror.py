@@ -313,8 +313,9 @@ def rights(folder: Path) -> None:
             assert "FAULT" in ottla(f"{words} t --dry-run", code=1), denial
             ottla(f"acl delete ANONYMOUS {at}")
         ottla(f"produce new {at}", "1\n")
-        ottla(f"consume t -g readers -n 1 {at}")
-        dry_run, there = f"{words} t new -g readers --name m --dry-run", f"-b {target.address}"
+        ottla(f"consume new -g readers -n 1 {at}")
+        assert "would double its records" in attempt(f"{words} t --name m --dry-run").stdout, "another mirror has copied the topic"
+        dry_run, there = f"{words} new -g readers --name m --dry-run", f"-b {target.address}"
         ottla(dry_run)
         for operation, resource in [("write", "--topic new"), ("write", "--topic __ottla_mirror_m"), ("write", "--transactional-id ottla-mirror-m"), ("read", "--group readers")]:
             ottla(f"acl allow ANONYMOUS --operation all {resource} {there}")
