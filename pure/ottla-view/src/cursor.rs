@@ -128,9 +128,11 @@ impl ChangeCursor {
         scan: KeyScan,
         take: &mut impl FnMut(&Entry) -> bool,
     ) {
-        let after = scan.after.as_ref().map(|(key, partition)| (&key[..], *partition));
-        let is_passed = |entry: &Entry| Some((entry.key(), entry.partition)) <= after;
-        for (visited, entry) in view.index.entries_from(&view.log, &is_passed).enumerate() {
+        let first = match &scan.after {
+            Some((key, partition)) => (&key[..], partition + 1),
+            None => (&[][..], i32::MIN),
+        };
+        for (visited, entry) in view.index.entries_from(&view.log, first).enumerate() {
             if entry.change > self.values_through && !take(entry) || visited == VISITED_MAX {
                 let after = Some((entry.key().to_vec(), entry.partition));
                 self.scan = Some(KeyScan { through: scan.through, after });

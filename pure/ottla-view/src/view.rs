@@ -84,14 +84,16 @@ impl KeyView {
         prefix: &'a [u8],
         after: Option<&[u8]>,
     ) -> impl Iterator<Item = &'a Entry> + use<'a> {
-        let is_before =
-            |entry: &Entry| entry.key() < prefix || after.is_some_and(|after| entry.key() <= after);
-        let entries = self.index.entries_from(&self.log, &is_before);
+        // No partition has the lowest or the highest number.
+        let first = (prefix, i32::MIN);
+        let first = after.map_or(first, |after| first.max((after, i32::MAX)));
+        let entries = self.index.entries_from(&self.log, first);
         entries.take_while(move |entry| entry.key().starts_with(prefix))
     }
 
     fn delete(&mut self, tombstone: &NewRecord<'_>) {
-        let Some(deleted) = self.index.remove(&self.log, tombstone.key, tombstone.partition) else {
+        let Some(deleted) = self.index.remove(&self.log, (tombstone.key, tombstone.partition))
+        else {
             return;
         };
         // A header may name the schema of the key. The deletion keeps the headers, so that readers decode the key as they did before.

@@ -101,6 +101,40 @@ fn lists_and_readers_agree_with_a_map() {
     assert!(resets > 0, "no reader was too slow");
 }
 
+/// Goal: the index stays sorted when whole ranges of keys come and go, which changes the prefixes that its leaves share.
+#[test]
+fn keys_with_long_common_prefixes_stay_in_order() {
+    let prefixes: [&[u8]; 6] =
+        [b"", b"\0\0\0\0\0", b"customer/", b"customer/eu/", b"customer/us/", b"\xff\xff"];
+    for seed in 0..4 {
+        let mut rng = SplitMix::new(seed);
+        let mut view = KeyView::default();
+        let mut model = std::collections::BTreeSet::new();
+        for _ in 0..30 {
+            let prefix = prefixes[rng.below(prefixes.len())];
+            let value = (rng.below(5) > 1).then_some(&b"v"[..]);
+            let keys = match value {
+                Some(_) => Vec::from_iter(
+                    (0..1500).map(|_| [prefix, rng.below(9000).to_string().as_bytes()].concat()),
+                ),
+                None => {
+                    model.iter().filter(|key: &&Vec<u8>| key.starts_with(prefix)).cloned().collect()
+                }
+            };
+            for key in keys {
+                view.apply(&record(0, &key, value));
+                assert_eq!(view.get(&key).count(), usize::from(value.is_some()), "seed {seed}");
+                if value.is_some() {
+                    model.insert(key)
+                } else {
+                    model.remove(&key)
+                };
+            }
+            assert!(view.list(b"", None).map(Entry::key).eq(&model), "seed {seed}");
+        }
+    }
+}
+
 #[test]
 fn headers_come_back_and_a_deletion_keeps_them() {
     let headers: [(&[u8], Option<&[u8]>); 3] = [(b"a", None), (b"", Some(b"")), (b"a", Some(b"b"))];
