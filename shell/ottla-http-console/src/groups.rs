@@ -21,6 +21,7 @@ use ottla_env::os::OsEnv;
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::route::{HttpRoute, RouteRight};
+use ottla_protocol::Str;
 use ottla_protocol::acl::AclOperation::{Delete, Describe, Read};
 use ottla_protocol::acl::AclResourceType::{Group, Topic};
 
@@ -207,7 +208,15 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
     let Some(visible) =
         survey.groups.first().and_then(|group| VisibleGroup::of(&call, group, trends))
     else {
-        let missing = format!("there is no group {}", DisplayName::of(&id));
+        let mut missing = format!("there is no group {}", DisplayName::of(&id));
+        // A group whose joins were all refused does not exist, but its coordinator knows the cause.
+        let events = events(&call, &admin, &id.as_str().into()).await.unwrap_or_default();
+        if let Some(GroupEventLine { client_id, host, reason, fix: Some(fix), .. }) = events.first()
+        {
+            missing = format!(
+                "{missing}. The client {client_id} on {host} was last seen when {reason}. {fix}"
+            );
+        }
         return Err(gaps
             .pop()
             .map_or(HttpError::new(404, missing), |gap| HttpError::new(503, gap)));
@@ -235,7 +244,7 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
         true => Some(queue::totals(&call, &admin, group).await?),
         false => None,
     };
-    let events = events(&call, &admin, group).await.unwrap_or_else(|| {
+    let events = events(&call, &admin, &group.listing.group).await.unwrap_or_else(|| {
         gaps.push("The coordinator has not reported the rebalances.".to_owned());
         Vec::new()
     });
@@ -254,12 +263,8 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
     })
 }
 
-async fn events(
-    call: &HttpCall,
-    admin: &Admin<OsEnv>,
-    group: &GroupOverview,
-) -> Option<Vec<GroupEventLine>> {
-    let asking = admin.group_events(&group.listing.group);
+async fn events(call: &HttpCall, admin: &Admin<OsEnv>, group: &Str) -> Option<Vec<GroupEventLine>> {
+    let asking = admin.group_events(group);
     let events = call.env.timeout(EVENTS_WAIT_MAX, asking).await.ok()?.ok()?;
     let now_ms = call.env.wall_ms();
     let lines = events.into_iter().rev().map(|event| GroupEventLine {

@@ -161,7 +161,12 @@ async fn describe_each(admin: &Admin<OsEnv>, names: &[Str]) -> CommandResult<Vec
     for name in names {
         match describe_consumers(admin, std::slice::from_ref(name)).await {
             Err(missing) if missing.is(ErrorCode::GroupIdNotFound) => {
-                let Ok(group) = admin.describe_share_group(name).await else { return Err(missing) };
+                let Ok(group) = admin.describe_share_group(name).await else {
+                    // A group whose joins were all refused does not exist, but its coordinator knows the cause.
+                    let events = admin.group_events(name).await.unwrap_or_default();
+                    events::text(&events).trim().lines().for_each(output::eprint_line);
+                    return Err(missing);
+                };
                 let report = queue::show::report(admin, group).await?;
                 let mut object = report.json();
                 object["lag"] = object["unfinished"].clone();

@@ -201,3 +201,13 @@ fn a_forgotten_login_is_named() {
     here.check("$O cluster status $S", 4, "", advice);
     here.check("kafka-get-offsets $S", 1, "", advice);
 }
+
+#[test]
+fn a_group_whose_joins_were_all_refused_is_missing_with_the_cause() {
+    let start = "exec ottla server -d data -l 127.0.0.1:0 -s group.min.session.timeout.ms=100000";
+    let session = BashSession::new("", start);
+    let consume = "echo 1 | ottla produce t -b $B; ottla consume t -g g -e -b $B";
+    session.check(consume, false, "INVALID_SESSION_TIMEOUT");
+    let printed = session.check("ottla group describe g -b $B", false, "GROUP_ID_NOT_FOUND");
+    assert!(printed.contains("likely fix: Set the session timeout"), "{printed}");
+}
