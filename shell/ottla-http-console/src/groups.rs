@@ -210,7 +210,7 @@ async fn one(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<Gr
     else {
         let mut missing = format!("there is no group {}", DisplayName::of(&id));
         // A group whose joins were all refused does not exist, but its coordinator knows the cause.
-        let events = events(&call, &admin, &id.as_str().into()).await.unwrap_or_default();
+        let events = events(&call, &admin, &Str::copy_from(&id)).await.unwrap_or_default();
         if let Some(GroupEventLine { client_id, host, reason, fix: Some(fix), .. }) = events.first()
         {
             missing = format!(
