@@ -54,6 +54,10 @@ impl KeyIndex {
         match leaf.search(log, wanted) {
             Ok(at) => return Some(std::mem::replace(&mut leaf.slots[at].position, position)),
             Err(at) => {
+                if leaf.slots.len() == leaf.slots.capacity() {
+                    // Doubling would leave up to half of a leaf unused.
+                    leaf.slots.reserve_exact(leaf.slots.len() / 4 + 1);
+                }
                 leaf.slots.insert(at, Slot { head: head(wanted.0, leaf.shared_bytes), position });
             }
         }
@@ -106,6 +110,7 @@ impl KeyIndex {
     fn split(&mut self, log: &Changelog, number: usize) {
         let lower = &mut self.leaves[number];
         let slots = lower.slots.split_off(LEAF_SLOTS_MAX / 2);
+        lower.slots.shrink_to_fit();
         let (key, partition) = sort_key(&log[slots[0].position]);
         let shared_bytes = lower.shared_bytes;
         let upper = Leaf { lower_bound: (key.into(), partition), shared_bytes, slots };
