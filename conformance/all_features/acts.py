@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 
 from confluent_kafka import TopicPartition
-from harness.commands import attempt
+from harness.commands import attempt, ottla
 from life import DELETING, Life
 from reader import read_topics
 
@@ -127,9 +127,13 @@ def mirror_twice(life: Life, dice: random.Random) -> None:
     life.command(f"produce {name}", "one\ntwo\nthree\n")
     life.next_point()
     delete_before(life, TopicPartition(name, 0, 1))
+    life.succeeds(f"mirror {life.sides} {name} --name rehearsal --exit")
+    if attempt(f"mirror {life.sides} {name} --name migration --exit").returncode == 0:
+        life.expect(False, "a second mirror doubles a topic")
+    else:
+        ottla(f"produce {name} -b {life.target.address}", "two\nthree\n")
     for mirror in ("rehearsal", "migration"):
-        life.succeeds(f"mirror {life.sides} {name} --name {mirror} --exit")
-    life.expect(attempt(f"mirror verify {life.sides} {name} --name migration").returncode != 0, "verify passes a doubled topic")
+        life.expect(attempt(f"mirror verify {life.sides} {name} --name {mirror}").returncode != 0, "verify passes a doubled topic")
     life.command(f"topic delete {name}")
 
 
