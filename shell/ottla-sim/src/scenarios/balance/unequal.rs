@@ -3,9 +3,9 @@
 //! Producers write in bursts, and retention makes the sizes of partitions fluctuate. One thing happens at a time: a link
 //! becomes permanently slow, a broker pauses, racks are set one by one, a broker joins, or one dies.
 //!
-//! There are two invariants. The balancer makes no partition unwritable: it adds no replica to a disk without room, and no disk
-//! rejects records. And after each event the balancer stops moving replicas despite the load, with all replicas on running
-//! brokers in sync.
+//! There are two invariants. The balancer makes no partition unwritable: it adds no replica to a disk without room, and no
+//! broker with replicas rejects records. And after each event the balancer stops moving replicas despite the load, with all replicas
+//! on running brokers in sync.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -260,11 +260,14 @@ impl UnequalRun<'_> {
             }
         }
         let problems = self.admin.cluster_status().await.map(|status| status.problems());
-        match problems
-            .unwrap_or_default()
-            .into_iter()
-            .find(|one| one.problem.contains("reject records"))
-        {
+        // Other files can leave a small disk no room for the write-ahead log. That harms no partition as long as the balancer
+        // keeps replicas off that broker.
+        let has_replicas = |place: &String| {
+            self.replicas.iter().any(|(_, id)| place.starts_with(&format!("{id}:")))
+        };
+        match problems.unwrap_or_default().into_iter().find(|one| {
+            one.problem.contains("reject records") && one.places.iter().any(has_replicas)
+        }) {
             Some(problem) => Err(unwritable(format!("{problem:?}"))),
             None => Ok(()),
         }
