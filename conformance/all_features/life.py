@@ -6,9 +6,11 @@ import contextlib
 import json
 import shutil
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
+from game import PASSWORD, Game
 from harness.commands import SMALL, attempt, cluster, ottla
 from harness.seaweed import DIRECT
 from load import SCHEMA_ID, Applications
@@ -38,11 +40,20 @@ TOPICS = {
     "payments": f"-p 1 {DELETING} -c confluent.value.schema.validation=true",
     "refunds": f"-p 1 {DELETING}",
     "jobs": f"-p 1 {DELETING}",
+    "scores": f"-p 3 {DELETING}",
 }
 JOBS = [b"job %d" % number for number in range(10)]
 OPEN_JOBS = [JOBS[3], JOBS[6], JOBS[-1]]
 QUICK = SMALL | {"log.cleaner.backoff.ms": 500, "log.retention.check.interval.ms": 500, "group.initial.rebalance.delay.ms": 0}
 QUICK |= {"group.share.heartbeat.interval.ms": 500, "group.share.min.heartbeat.interval.ms": 500}
+# The nodes, the commands and librdkafka use the listener PLAINTEXT. kafkajs uses the listener SASL_SSL.
+SECURITY = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+    "ottla.http.anonymous.enable": "true",
+    "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+    "ssl.keystore.type": "PEM",
+}
 
 
 class Mirror(Node):
@@ -65,14 +76,26 @@ class Life:
         features = {"ottla.tier.url": folder / "tier", "ottla.backup.url": self.url, "ottla.backup.interval.ms": 1000}
         features |= {"ottla.backup.retention.ms": 300_000, "ottla.balance": "on", "log.cleanup.policy": "compact"}
         self.target = ending.enter_context(self.single("target").start())
-        self.nodes, self.address = ending.enter_context(cluster(folder / "source", QUICK | features))
+        ottla(f"cert dev {folder}/tls")
+        features |= SECURITY | {"ssl.keystore.location": folder / "tls/server.pem"}
+        self.secured_addresses: list[str] = []
+        self.nodes, self.address = ending.enter_context(cluster(folder / "source", QUICK | features, self.adapt))
         self.sides = f"--from {self.address} --to {self.target.address}"
         self.mirror = ending.enter_context(Mirror(folder / "mirror", f"{self.sides} .* --group .*"))
         self.admin = AdminClient(client(self.address))
         self.applications = Applications(self.address, seed)
         self.set_up()
+        self.applications.game = ending.enter_context(Game(folder / "game", ",".join(self.secured_addresses), folder / "tls/ca.pem"))
         self.mirror.launch()
         self.webhooks = ending.enter_context(Webhooks(folder / "push", self.address).launch())
+
+    def adapt(self, node: Node) -> None:
+        """Gives a node of the source a listener with logins, a rack, and as many data directories as its id says."""
+        node_id = int(str(node.settings["node.id"]))
+        self.secured_addresses += free_addresses(1)
+        node.settings["listeners"] = f"{node.settings['listeners']},SASL_SSL://{self.secured_addresses[-1]}"
+        node.settings["broker.rack"] = f"zone-{node_id}"
+        node.settings["log.dirs"] = ",".join(f"{node.folder}/data/{number}" for number in range(node_id))
 
     def single(self, name: str) -> Node:
         """A cluster of one node that has Kafka's defaults, and a tier."""
@@ -85,6 +108,8 @@ class Life:
         until("the schema is registered", lambda: json.load(DIRECT.open(request, timeout=LIMIT_SECONDS))["id"] == SCHEMA_ID)
         for name, flags in TOPICS.items():
             self.command(f"topic create {name} {flags}")
+        self.command("user set game", PASSWORD + "\n")
+        self.command("acl allow game --producer --consumer --topic scores --group leaderboard")
         self.command("quota set --each-client consumer_byte_rate=2MB")
         self.command(f"config set share.auto.offset.reset=earliest --group {QUEUE}")
         for _ in range(25):
@@ -100,6 +125,11 @@ class Life:
         if not is_right:
             self.faults.append(f"{self.act}: {fault}")
             print(f"FAULT after {self.faults[-1]}", flush=True)
+
+    def expect_soon(self, is_right: Callable[[], bool], fault: str) -> None:
+        with contextlib.suppress(TimeoutError):
+            until(fault, is_right)
+        self.expect(is_right(), fault)
 
     def succeeds(self, words: str) -> bool:
         done = attempt(words)
@@ -140,6 +170,7 @@ class Life:
         expected = {place: record[2] for place, record in table(source["table"].records).items()}
         for node in self.nodes:
             self.expect(read_keys(http(node), "table") == expected, f"the keys at {http(node)} are not those of the topic")
+        self.expect_soon(self.applications.game_has_read_all, "kafkajs has not read the scores of the ledger")
         transfers = self.applications.ledger["transfers"]
         with contextlib.suppress(TimeoutError):
             until("the receiver has all transfers", lambda: not self.webhooks.difference(transfers))

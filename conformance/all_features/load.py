@@ -1,4 +1,4 @@
-"""Applications on librdkafka that write and read all the time, and keep a ledger of what was acknowledged."""
+"""Applications on librdkafka and kafkajs that write and read all the time, and keep a ledger of what was acknowledged."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+from game import Game
 from reader import GROUP, Partitions, Record, client
 
 from harness import LIMIT_SECONDS
@@ -29,6 +30,8 @@ class Applications:
         self.ledger: dict[str, Partitions] = collections.defaultdict(lambda: collections.defaultdict(list))
         self.failures: list[str] = []
         self.count = 0
+        # It starts once its user and its topic exist.
+        self.game: Game | None = None
         # A load is short, so the metadata must be fresh at its start.
         options = client(address) | {"enable.idempotence": True, "topic.metadata.refresh.interval.ms": 2000}
         self.producers = [Producer(options | {"compression.type": codec}) for codec in ("none", "zstd", "lz4")]
@@ -73,8 +76,18 @@ class Applications:
             self.send("logs", None, self.dice.randbytes(2_000))
             self.send(self.dice.choice(["payments", "refunds"]), None, b"\0" + SCHEMA_ID.to_bytes(4) + b"\2")
             self.transfer(commits=self.dice.random() < 0.7)
+            self.score(key.decode())
             if is_over.wait(0.1):
                 return
+
+    def score(self, player: str) -> None:
+        assert self.game
+        self.count += 1
+        partition, record = self.game.send(player, self.count)
+        self.ledger["scores"][partition].append(record)
+
+    def game_has_read_all(self) -> bool:
+        return self.game is not None and self.game.has_read(self.ledger["scores"])
 
     def transfer(self, *, commits: bool) -> None:
         pending: dict[str, Partitions] = {"transfers": collections.defaultdict(list)}

@@ -1,4 +1,4 @@
-//! `cargo xtask all-features`: runs `conformance/all_features`, whose applications and verifying reader use librdkafka.
+//! `cargo xtask all-features`: runs `conformance/all_features`, whose applications use librdkafka and kafkajs.
 
 use std::process::Command;
 
@@ -8,7 +8,9 @@ use crate::{conformance, source};
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let mut args = args.to_vec();
     let given = take(&mut args, "--binary");
-    conformance::client_named("confluent-kafka")?.install()?;
+    for client in ["confluent-kafka", "kafkajs"] {
+        conformance::client_named(client)?.install()?;
+    }
     let folder = source::root().join("conformance");
     let mut python = Command::new(folder.join("python/.venv/bin/python"));
     python.arg(folder.join("all_features/run.py")).args(&args);

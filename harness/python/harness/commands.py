@@ -7,7 +7,7 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -59,12 +59,15 @@ def metric(name: str, *nodes: Node) -> float:
 
 
 @contextlib.contextmanager
-def cluster(folder: Path, settings: dict[str, object]) -> Iterator[tuple[list[Node], str]]:
-    """Three voters, with their data in `folder`/N/data."""
+def cluster(folder: Path, settings: dict[str, object], adapt: Callable[[Node], None] = lambda _: None) -> Iterator[tuple[list[Node], str]]:
+    """Three voters, with their data in `folder`/N/data. `adapt` may change each node before its start."""
     brokers, controllers = free_addresses(3), free_addresses(3)
     with contextlib.ExitStack() as ending:
         replicas: dict[str, object] = {"default.replication.factor": 3, "min.insync.replicas": 2}
         own = [voter_settings(at, brokers, controllers) | {"ottla.http.listen": http} for at, http in enumerate(free_addresses(3))]
-        nodes = [ending.enter_context(Node(folder / str(at + 1), own[at] | replicas | settings).launch()) for at in range(3)]
+        nodes = [ending.enter_context(Node(folder / str(at + 1), own[at] | replicas | settings)) for at in range(3)]
+        for node in nodes:
+            adapt(node)
+            node.launch()
         assert all(node.line("^  cluster ") for node in nodes)
         yield nodes, ",".join(brokers)
