@@ -2,6 +2,7 @@
 // answers with the partition. Its consumer appends the header `number` of each record that it reads to the file `read.txt`.
 import { appendFileSync, readFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
+import { setTimeout as pause } from 'node:timers/promises'
 import kafkajs from 'kafkajs'
 
 const topic = 'scores'
@@ -15,10 +16,26 @@ const kafka = new kafkajs.Kafka({
   sasl: { mechanism: 'scram-sha-512', username: 'game', password: process.env.PASSWORD },
 })
 
+/** kafkajs gives up if a broker dies during a login, so an application must retry by itself. */
+async function retried(action) {
+  for (let attempts = 1; ; attempts += 1) {
+    try {
+      return await action()
+    } catch (error) {
+      if (attempts === 100) throw error
+      await pause(200)
+    }
+  }
+}
+
 const consumer = kafka.consumer({ groupId: 'leaderboard', sessionTimeout: 6000, heartbeatInterval: 500 })
-await consumer.connect()
-await consumer.subscribe({ topic, fromBeginning: true })
-await consumer.run({ eachMessage: async ({ message }) => appendFileSync('read.txt', `${message.headers.number}\n`) })
+async function consume() {
+  await consumer.connect()
+  await consumer.subscribe({ topic, fromBeginning: true })
+  await consumer.run({ eachMessage: async ({ message }) => appendFileSync('read.txt', `${message.headers.number}\n`) })
+}
+consumer.on(consumer.events.CRASH, ({ payload }) => payload.restart || pause(200).then(() => retried(consume)))
+await retried(consume)
 
 const producer = kafka.producer({
   idempotent: true,
@@ -26,13 +43,10 @@ const producer = kafka.producer({
   retry: { initialRetryTime: 50, maxRetryTime: 1000, retries: 100 },
   createPartitioner: kafkajs.Partitioners.DefaultPartitioner,
 })
-await producer.connect()
+await retried(() => producer.connect())
 for await (const line of createInterface({ input: process.stdin })) {
-  const [answer] = await producer.send({
-    topic,
-    compression: kafkajs.CompressionTypes.GZIP,
-    messages: [JSON.parse(line)],
-  })
+  const batch = { topic, compression: kafkajs.CompressionTypes.GZIP, messages: [JSON.parse(line)] }
+  const [answer] = await retried(() => producer.send(batch))
   console.log(answer.partition)
 }
 process.exit(0)
