@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import random
+import re
 import shutil
 import time
 from collections.abc import Callable
@@ -85,7 +86,7 @@ def damage_pack(life: Life, dice: random.Random) -> None:
         file.write(b"damage")
     done = attempt(f"backup restore {life.url} --data {life.folder}/damaged")
     shutil.rmtree(life.folder / "damaged", ignore_errors=True)
-    life.expect(done.returncode == 0 or "of logs-0" in done.stderr, f"the restore does not name the lost records: {done.stderr}")
+    life.expect(done.returncode == 0 or re.search(r"offsets \d+ to \d+ of \S+-\d+", done.stderr), f"the restore does not name the lost records: {done.stderr}")
     life.succeeds(f"backup create {life.url} --full -b {life.address}")
 
 
