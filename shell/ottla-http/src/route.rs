@@ -114,6 +114,11 @@ impl HttpRoute {
 
     /// Whether a path without a slash at its end fits the pattern.
     pub(crate) fn fits(&self, path: &str) -> bool {
+        // A request is tried against many routes, and nearly all of them differ in their first bytes.
+        let own_bytes = self.pattern.bytes().take_while(|byte| *byte != b'{');
+        if own_bytes.zip(path.bytes()).any(|(own, one)| own != one) {
+            return false;
+        }
         let mut segments = path.split('/');
         let fits = |own: &str| {
             segments.next().is_some_and(|one| own == one || own.starts_with('{') && !one.is_empty())
