@@ -465,7 +465,9 @@ impl ConsumeLoop<'_> {
             return Ok(());
         }
         let mut parts = [None, None];
-        if let Some(decoder) = &mut self.decoder {
+        if let Some(decoder) = &mut self.decoder
+            && RecordDecoder::may_name_schema(record)
+        {
             let filter = self.flags.query.filter.as_ref().filter(|_| !prints_decoded);
             parts =
                 decoder.decode(record, filter.map_or([true; 2], |filter| filter.reads())).await?;

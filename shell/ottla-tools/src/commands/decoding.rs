@@ -94,6 +94,12 @@ impl RecordDecoder {
         self.schemas.retain(|_, schema| schema.is_some());
     }
 
+    /// Whether [`Self::decode`] could find anything to decode. This check is much cheaper than that call.
+    pub(super) fn may_name_schema(record: &ConsumedRecord) -> bool {
+        let has_id = |part: &Option<Bytes>| part.as_deref().and_then(framing::schema_id).is_some();
+        !record.headers.is_empty() || has_id(&record.key) || has_id(&record.value)
+    }
+
     /// Decodes the key and the value of a record. `wanted` says which of the two to decode.
     pub(super) async fn decode(
         &mut self,
