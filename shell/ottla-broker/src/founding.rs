@@ -8,6 +8,7 @@
 //! | has `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID` or `ottla.cluster.id` | this one. Data of another cluster is rejected |
 //! | has data | the id in the data directory |
 //! | has no other nodes in its configuration | a random id |
+//! | has data only in further directories, and no `ottla.log.dirs.lost` | the id in those |
 //! | gets an answer from a controller | the controller's |
 //! | is one of the static voters | waits for all voters. If they are empty, the one with the lowest node id chooses a random id |
 //! | is the first of the bootstrap servers, and all others are up and empty | a random id: it founds the cluster |
@@ -167,6 +168,15 @@ async fn cluster_id<E: Env>(
     let configured = config.ottla.cluster_id.clone();
     if configured.is_some() || !config.has_peers() || is_formatted(env, &config.data_dir)? {
         return Ok(configured);
+    }
+    // The disk with the metadata log may only be unmounted. The node reports that when it opens its directories, so it must not
+    // wait for other nodes first. Only a node whose disk is declared lost asks them: if all voters have lost their metadata, they
+    // must not form a cluster with the old id.
+    if config.ottla.log_dirs_lost.is_empty() {
+        let identity_of = |path| read_identity(env.disk(), Path::new(path)).ok().flatten();
+        if let Some(identity) = config.more_data_dirs.iter().find_map(identity_of) {
+            return Ok(Some(identity.cluster_id));
+        }
     }
     if config.quorum.voters.iter().any(|voter| voter.id == config.node_id) {
         return Ok(voters::cluster_id(env, config, keyring).await);

@@ -29,6 +29,12 @@ fn operator_mistakes_lose_no_records() {
     assert_no_violations(Scenario::Operator(3), 0, 3);
 }
 
+/// Goal: a voter whose first directory is empty refuses its start at once, also while the other voters are down.
+#[test]
+fn a_missing_metadata_disk_is_reported_without_a_quorum() {
+    assert_no_violations(Scenario::Operator(3), 7_410_153, 1);
+}
+
 #[test]
 fn the_operator_scenario_is_deterministic() {
     let [first, second] = [(); 2].map(|()| swarm::run_with(0, 3, Flush::Wal, Focus::Operator));
