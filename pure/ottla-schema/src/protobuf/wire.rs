@@ -209,7 +209,8 @@ impl WireCheck {
         mut bytes: &[u8],
         depth: usize,
     ) -> Result<(), PayloadError> {
-        let (mut url, mut value): (&[u8], &[u8]) = (&[], &[]);
+        let mut url: &[u8] = &[];
+        let mut value: &[u8] = &[];
         while !bytes.is_empty() {
             let key = varint(&mut bytes)?;
             match (key >> 3, take(key & 7, &mut bytes)?) {
