@@ -38,9 +38,11 @@ class Game:
         assert answer, f"kafkajs has got no acknowledgement; see {self.read.parent}/node.log"
         return int(answer), (timestamp, key.encode(), b"+1", (("number", b"%d" % number),))
 
-    def has_read(self, ledger: Partitions) -> bool:
-        """Whether its consumer has read exactly these records, each at least once."""
-        return set(self.read.read_bytes().split()) == {record[3][0][1] for records in ledger.values() for record in records}
+    def difference(self, ledger: Partitions) -> str:
+        """Empty if its consumer has read exactly these records, each at least once."""
+        read = set(self.read.read_bytes().split())
+        written = {record[3][0][1] for records in ledger.values() for record in records}
+        return "" if read == written else f"it lacks {sorted(written - read)[:5]}, and has the unknown {sorted(read - written)[:5]}"
 
     def __enter__(self) -> Self:
         return self

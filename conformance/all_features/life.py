@@ -85,7 +85,8 @@ class Life:
         self.admin = AdminClient(client(self.address))
         self.applications = Applications(self.address, seed)
         self.set_up()
-        self.applications.game = ending.enter_context(Game(folder / "game", ",".join(self.secured_addresses), folder / "tls/ca.pem"))
+        self.game = ending.enter_context(Game(folder / "game", ",".join(self.secured_addresses), folder / "tls/ca.pem"))
+        self.applications.game = self.game
         self.mirror.launch()
         self.webhooks = ending.enter_context(Webhooks(folder / "push", self.address).launch())
 
@@ -126,10 +127,11 @@ class Life:
             self.faults.append(f"{self.act}: {fault}")
             print(f"FAULT after {self.faults[-1]}", flush=True)
 
-    def expect_soon(self, is_right: Callable[[], bool], fault: str) -> None:
+    def expect_soon(self, who: str, difference: Callable[[], str]) -> None:
         with contextlib.suppress(TimeoutError):
-            until(fault, is_right)
-        self.expect(is_right(), fault)
+            until(f"{who} agrees with the ledger", lambda: not difference())
+        found = difference()
+        self.expect(not found, f"{who}: {found}")
 
     def succeeds(self, words: str) -> bool:
         done = attempt(words)
@@ -170,11 +172,9 @@ class Life:
         expected = {place: record[2] for place, record in table(source["table"].records).items()}
         for node in self.nodes:
             self.expect(read_keys(http(node), "table") == expected, f"the keys at {http(node)} are not those of the topic")
-        self.expect_soon(self.applications.game_has_read_all, "kafkajs has not read the scores of the ledger")
-        transfers = self.applications.ledger["transfers"]
-        with contextlib.suppress(TimeoutError):
-            until("the receiver has all transfers", lambda: not self.webhooks.difference(transfers))
-        self.expect(not self.webhooks.difference(transfers), f"the receiver of the webhooks: {self.webhooks.difference(transfers)}")
+        ledger = self.applications.ledger
+        self.expect_soon("the consumer of kafkajs", lambda: self.game.difference(ledger["scores"]))
+        self.expect_soon("the receiver of the webhooks", lambda: self.webhooks.difference(ledger["transfers"]))
         with self.single("cluster") as node:
             if self.succeeds(f"backup restore {self.url} --data {node.folder}/data"):
                 self.compare("the restored cluster", source, node.start())

@@ -86,9 +86,6 @@ class Applications:
         partition, record = self.game.send(player, self.count)
         self.ledger["scores"][partition].append(record)
 
-    def game_has_read_all(self) -> bool:
-        return self.game is not None and self.game.has_read(self.ledger["scores"])
-
     def transfer(self, *, commits: bool) -> None:
         pending: dict[str, Partitions] = {"transfers": collections.defaultdict(list)}
         try:
