@@ -31,6 +31,7 @@ public class CodecFrames {
         gzip(few);
         snappy(few, many);
         lz4(few, many);
+        lz4Blocks(few);
         zstd(few, many);
     }
 
@@ -135,6 +136,90 @@ public class CodecFrames {
         judge(CompressionType.LZ4, "stored blocks", stored(few));
         judge(CompressionType.LZ4, "the legacy frame", legacy(few));
         judge(CompressionType.LZ4, "nothing", new byte[0]);
+    }
+
+    /** Blocks that no usual encoder writes. The last value of the records is a run of one letter, and one byte follows it. */
+    static void lz4Blocks(byte[] few) {
+        byte[] end = new byte[4], empty = block(new byte[0], true), none = block(new byte[] {0}, false);
+        byte[] some = records(100);
+        int run = some.length - 100;
+        for (int last : new int[] {1, 2, 3, 4, 5, 12}) {
+            byte[] tail = sequence(Arrays.copyOfRange(some, some.length - last, some.length), 0, 0);
+            judgeBlocks("a long match, and last literals: " + last,
+                block(join(sequence(Arrays.copyOf(some, run), 1, 100 - last), tail), false), end);
+            judgeBlocks("a short match, and last literals: " + last,
+                block(join(sequence(Arrays.copyOf(some, some.length - last - 4), 1, 4), tail), false), end);
+        }
+        byte[] lastByte = block(new byte[] {0}, true), matched = sequence(Arrays.copyOf(some, run), 1, 99);
+        judgeBlocks("a block that ends with a match", block(matched, false), lastByte, end);
+        judgeBlocks("a block that ends with no literals", block(join(matched, new byte[] {0}), false), lastByte, end);
+        byte[] twelve = sequence(Arrays.copyOfRange(some, some.length - 12, some.length), 0, 0);
+        for (int offset : new int[] {0, run, run + 1}) {
+            String name = offset == 0 ? "offset 0" : offset == run ? "the block's first byte" : "the byte before the block";
+            judgeBlocks("a match at " + name, block(join(sequence(Arrays.copyOf(some, run), offset, 88), twelve), false), end);
+        }
+        judgeBlocks("an independent block that refers to the one before it", block(Arrays.copyOf(some, run), true),
+            block(join(sequence(new byte[0], 1, 88), twelve), false), end);
+        judgeBlocks("a block whose literals are cut", block(Arrays.copyOf(sequence(few, 0, 0), few.length), false), end);
+        judgeBlocks("a block with a byte after its literals", block(join(sequence(few, 0, 0), new byte[1]), false), end);
+
+        // The first block is filled from the first of three values, each of which is larger than a block.
+        byte[] large = records(66_000);
+        for (int[] shape : new int[][] {{65536, 1}, {65536, 3}, {65536, 4}, {65536, 5}, {65535, 4}, {65535, 5}, {65537, 12}}) {
+            int size = shape[0], last = shape[1];
+            byte[] first = join(sequence(Arrays.copyOf(large, 20), 1, size - 20 - last), sequence(Arrays.copyOfRange(large, 20, 20 + last), 0, 0));
+            judgeBlocks("a block of " + size + " bytes, and last literals: " + last, block(first, false), blocksFrom(large, size));
+        }
+        for (int distance : new int[] {11, 12}) {
+            byte[] first = join(sequence(Arrays.copyOf(large, 20), 1, 65536 - 21 - distance), sequence(new byte[] {'a'}, 1, distance - 5),
+                sequence(Arrays.copyOfRange(large, 20, 25), 0, 0));
+            judgeBlocks("a full block whose last match begins " + distance + " bytes before its end", block(first, false), blocksFrom(large, 65536));
+        }
+
+        int cut = few.length / 2;
+        byte[] head = block(Arrays.copyOf(few, cut), true), rest = block(Arrays.copyOfRange(few, cut, few.length), true);
+        for (byte[] blank : new byte[][] {empty, none}) {
+            String name = blank == empty ? "an empty stored block" : "an empty compressed block";
+            judgeBlocks(name + " at the beginning", blank, head, rest, end);
+            judgeBlocks(name + " within a record", head, blank, rest, end);
+            judgeBlocks(name + " between two records", block(Arrays.copyOf(few, 19), true), blank, block(Arrays.copyOfRange(few, 19, few.length), true), end);
+            judgeBlocks(name + " before the end mark", head, rest, blank, end);
+            judgeBlocks(name + " in place of the end mark", head, rest, blank);
+            judgeBlocks(name + " before a surplus byte", head, rest, blank, lastByte, end);
+        }
+        judgeBlocks("a surplus byte", head, rest, lastByte, end);
+        judgeBlocks("a damaged block after the records", head, rest, block(new byte[] {0x10}, false), end);
+    }
+
+    /** Judges a frame of independent blocks of 64 KiB. The parts follow its header. */
+    static void judgeBlocks(String name, byte[]... parts) {
+        judge(CompressionType.LZ4, name, join(Arrays.copyOf(frame(0x60, 0x40, new byte[0], 65536), 7), join(parts)));
+    }
+
+    /** Usual blocks with the content from a position on, and the end mark. */
+    static byte[] blocksFrom(byte[] content, int position) {
+        byte[] frame = frame(0x60, 0x40, Arrays.copyOfRange(content, position, content.length), 65536);
+        return Arrays.copyOfRange(frame, 7, frame.length);
+    }
+
+    static byte[] block(byte[] bytes, boolean isStored) {
+        return ByteBuffer.allocate(4 + bytes.length).order(ByteOrder.LITTLE_ENDIAN).putInt(bytes.length | (isStored ? 0x80000000 : 0)).put(bytes).array();
+    }
+
+    /** Literals, and then a match unless its length is 0. */
+    static byte[] sequence(byte[] literals, int offset, int length) {
+        int match = Math.max(length - 4, 0);
+        byte[] head = join(new byte[] {(byte) (Math.min(literals.length, 15) << 4 | Math.min(match, 15))}, lengthBytes(literals.length), literals);
+        return length == 0 ? head : join(head, new byte[] {(byte) offset, (byte) (offset >> 8)}, lengthBytes(match));
+    }
+
+    /** The bytes that continue a length for which the four bits of the token do not suffice. */
+    static byte[] lengthBytes(int length) {
+        if (length < 15) return new byte[0];
+        byte[] bytes = new byte[(length - 15) / 255 + 1];
+        Arrays.fill(bytes, (byte) 255);
+        bytes[bytes.length - 1] = (byte) ((length - 15) % 255);
+        return bytes;
     }
 
     static void zstd(byte[] few, byte[] many) throws Exception {

@@ -21,7 +21,7 @@ pub use attributes::TimestampType;
 pub use batch_error::BatchError;
 pub use batches::{Batches, batches};
 pub use builder::{BatchBuilder, BatchOptions};
-pub use compression::{Compression, Unpacker, check_for_consumers, compress, decompress};
+pub use compression::{Compression, Unpacker, compress, decompress};
 pub use crc::{crc32, crc32c};
 pub use excerpt::excerpt;
 pub use header::{

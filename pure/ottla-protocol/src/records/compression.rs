@@ -74,14 +74,14 @@ pub fn decompress(
         Compression::Snappy => snappy::decompress(input, max_output).map(Bytes::from),
         Compression::Lz4 | Compression::Zstd => {
             let mut unpacker = Unpacker::default();
-            let length = unpacker.fill(codec, input, max_output)?;
+            let length = unpacker.fill(codec, input, max_output, FrameSource::Log)?;
             unpacker.buffer.truncate(length);
             Ok(unpacker.buffer.into())
         }
     }
 }
 
-/// Decompresses batches that are read once. It keeps its buffer for the next batch, because getting new memory pages takes longer
+/// Decompresses the batches of producers. It keeps its buffer for the next batch, because getting new memory pages takes longer
 /// than lz4 decompression.
 #[derive(Default)]
 pub struct Unpacker {
@@ -94,7 +94,7 @@ impl Unpacker {
     /// The maximum size of the buffer that is kept between batches. A larger one is freed after its batch.
     const KEPT_MAX: usize = 4 << 20;
 
-    /// Like [`decompress`], but lends the bytes to `read`.
+    /// Like [`decompress`], but lends the bytes to `read`, and rejects lz4 frames that Kafka's consumers cannot read.
     pub fn read<T>(
         &mut self,
         codec: Compression,
@@ -105,7 +105,8 @@ impl Unpacker {
         if !matches!(codec, Compression::Lz4 | Compression::Zstd) {
             return decompress(codec, input, max_output).map(|bytes| read(&bytes));
         }
-        let found = self.fill(codec, input, max_output).map(|length| read(&self.buffer[..length]));
+        let length = self.fill(codec, input, max_output, FrameSource::Producer);
+        let found = length.map(|length| read(&self.buffer[..length]));
         if self.buffer.len() > Self::KEPT_MAX {
             self.buffer = Vec::new();
         }
@@ -118,12 +119,20 @@ impl Unpacker {
         codec: Compression,
         input: &[u8],
         max_output: usize,
+        source: FrameSource,
     ) -> Result<usize, BatchError> {
         match codec {
-            Compression::Lz4 => lz4::decompress(input, max_output, &mut self.buffer),
+            Compression::Lz4 => lz4::decompress(input, max_output, source, &mut self.buffer),
             _ => self.zstd.decompress(input, max_output, &mut self.buffer),
         }
     }
+}
+
+/// Where a frame comes from. An lz4 frame from a producer must meet stricter rules than one that a log already holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FrameSource {
+    Producer,
+    Log,
 }
 
 /// Returns the first `end` bytes of `buffer`, and first extends the buffer if it is shorter.
@@ -132,17 +141,6 @@ fn up_to(buffer: &mut Vec<u8>, end: usize) -> &mut [u8] {
         buffer.resize(end, 0);
     }
     &mut buffer[..end]
-}
-
-/// Rejects data that Ottla can decompress but Kafka's consumers cannot: they would never get past it. Reads only the
-/// beginning of `packed`.
-pub fn check_for_consumers(codec: Compression, packed: &[u8]) -> Result<(), BatchError> {
-    if codec == Compression::Lz4 && lz4::is_linked(packed) {
-        return Err(BatchError::InvalidRecord(
-            "Kafka's consumers cannot read lz4 frames of linked blocks; have the producer write independent ones",
-        ));
-    }
-    Ok(())
 }
 
 /// Reads `source` to its end, but at most `max_output` bytes.

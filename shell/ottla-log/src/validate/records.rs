@@ -4,8 +4,7 @@ use std::cell::RefCell;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::{
-    BATCH_HEADER_SIZE, BatchHeader, Compression, RecordRefs, TimestampType, Unpacker,
-    check_for_consumers, skim,
+    BATCH_HEADER_SIZE, BatchHeader, Compression, RecordRefs, TimestampType, Unpacker, skim,
 };
 
 use super::{BatchOrigin, BatchRules, Depth, RecordError, Rejection, UNPACKED_BYTES_MAX};
@@ -42,7 +41,6 @@ pub(super) fn check(
         return check_unpacked(header, packed, rules);
     }
     let reject = |error| Rejection::of_records(&error);
-    check_for_consumers(codec, packed).map_err(reject)?;
     let check = |body: &[u8]| check_unpacked(header, body, rules);
     UNPACKER
         .with_borrow_mut(|unpacker| unpacker.read(codec, packed, unpacked_max(rules.config), check))

@@ -1,11 +1,14 @@
-//! lz4 in its standard frame format. Written like Kafka does it: independent blocks of 64 KiB without checksums. Reads
-//! all that Kafka reads, and also blocks that refer to earlier ones, which Kafka's consumers cannot read.
+//! lz4 in its standard frame format. Written like Kafka does it: independent blocks of 64 KiB without checksums.
 //!
 //! ```text
 //! magic u32 | flags u8 | block size u8 | content size u64? | checksum u8 | { size u32 | block | checksum u32? }*
 //! | 0u32 | content checksum u32?
 //! ```
 //! The size and the checksum of the content are ignored, as in Kafka's consumer: the batch has its own checksum.
+//!
+//! A consumer that cannot decompress a batch never gets past it. So a frame from a producer must pass the decoder that consumers
+//! use, which is liblz4. It must also have no linked blocks, which the Java client cannot read, and no content after an empty
+//! block, which the Java client takes for the end. Earlier releases have stored such frames, so all other readers accept them.
 
 use std::io::Write;
 
@@ -13,7 +16,7 @@ use ::lz4::block::decompress_to_buffer;
 use lz4_flex::block::decompress_into_with_dict;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
-use super::{Compression, up_to};
+use super::{Compression, FrameSource, up_to};
 use crate::records::batch_error::BatchError;
 
 const MAGIC: u32 = 0x184D_2204;
@@ -31,6 +34,9 @@ const STORED: u32 = 0x8000_0000;
 const WINDOW: usize = 64 << 10;
 /// Highest compression ratio of a block.
 const RATIO_MAX: usize = 255;
+const LINKED: &str = "Kafka's consumers cannot read lz4 frames of linked blocks; have the producer write independent ones";
+const EMPTY_BLOCK: &str =
+    "Kafka's consumers stop at an empty lz4 block; have the producer write none";
 
 pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, BatchError> {
     let frame = FrameInfo::new().block_mode(BlockMode::Independent).block_size(BlockSize::Max64KB);
@@ -44,12 +50,18 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, BatchError> {
 pub(super) fn decompress(
     input: &[u8],
     max_output: usize,
+    source: FrameSource,
     output: &mut Vec<u8>,
 ) -> Result<usize, BatchError> {
     let Lz4FrameHead { flags, block_max, start } =
         Lz4FrameHead::parse(input).ok_or_else(corrupt)?;
+    let stands_alone = flags & INDEPENDENT != 0;
+    if source == FrameSource::Producer && !stands_alone {
+        return Err(BatchError::InvalidRecord(LINKED));
+    }
     let mut rest = &input[start..];
     let mut done = 0;
+    let mut has_empty_block = false;
     loop {
         let size = take_u32(&mut rest)?;
         if size == 0 {
@@ -67,9 +79,9 @@ pub(super) fn decompress(
             return Err(corrupt());
         }
         let free = block_max.min(max_output - done);
-        done += if size & STORED == 0 {
+        let written = if size & STORED == 0 {
             let end = done + free.min(block.len().saturating_mul(RATIO_MAX));
-            unpack(block, flags & INDEPENDENT != 0, up_to(output, end), done)
+            unpack(block, stands_alone, source, up_to(output, end), done)
         } else if length <= free {
             up_to(output, done + length)[done..].copy_from_slice(block);
             Ok(length)
@@ -80,6 +92,12 @@ pub(super) fn decompress(
         .map_err(|error| {
             if free < block_max { BatchError::TooLarge { max_output } } else { error }
         })?;
+        if written == 0 {
+            has_empty_block = true;
+        } else if has_empty_block && source == FrameSource::Producer {
+            return Err(BatchError::InvalidRecord(EMPTY_BLOCK));
+        }
+        done += written;
     }
 }
 
@@ -87,25 +105,24 @@ pub(super) fn decompress(
 fn unpack(
     block: &[u8],
     stands_alone: bool,
+    source: FrameSource,
     output: &mut [u8],
     start: usize,
 ) -> Result<usize, BatchError> {
     let (before, into) = output.split_at_mut(start);
-    // `LZ4_decompress_safe` of liblz4 is the fastest. But its binding cannot read linked blocks, and it refuses a block that fills
-    // its output with fewer than five literals at the end. Logs may hold both, so lz4_flex is the fallback.
+    // `LZ4_decompress_safe` of liblz4 is the fastest. But its binding cannot read linked blocks, and it refuses a block that ends
+    // too soon after its last match. Logs may hold both, so lz4_flex is the fallback for them.
     if stands_alone
         && let Ok(capacity) = i32::try_from(into.len())
         && let Ok(written) = decompress_to_buffer(block, Some(capacity), into)
     {
         return Ok(written);
     }
+    if source == FrameSource::Producer {
+        return Err(corrupt());
+    }
     let window = if stands_alone { &[][..] } else { &before[start.saturating_sub(WINDOW)..] };
     decompress_into_with_dict(block, into, window).map_err(|_| corrupt())
-}
-
-/// Whether the frame's blocks are linked, which means that they refer to earlier blocks. It reads only the frame's header.
-pub(super) fn is_linked(frame: &[u8]) -> bool {
-    frame.get(4).is_some_and(|flags| flags & INDEPENDENT == 0)
 }
 
 /// The header of a frame.

@@ -1,10 +1,9 @@
 //! Tests of the compression codecs, including frames that Kafka's consumer accepts or rejects.
 
+use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{
-    Compression, Unpacker, check_for_consumers, compress, decompress, repair_header_checksum,
-};
+use super::{Compression, Unpacker, compress, decompress, repair_header_checksum};
 use crate::records::batch_error::BatchError;
 use crate::records::builder::{BatchBuilder, BatchOptions};
 use crate::records::header::BatchHeader;
@@ -148,32 +147,63 @@ fn a_broken_header_checksum_is_repaired() {
 /// codec, the frame's peculiarity, the verdict, and a frame with three records.
 const JAVA: &str = include_str!("java.tsv");
 
-/// Goal: Ottla accepts a frame exactly if Kafka's consumer can read it. Otherwise consumers would stop there for ever.
-#[test]
-fn frames_are_accepted_exactly_if_kafkas_consumer_reads_them() {
-    let mut differing = Vec::new();
-    for line in JAVA.lines() {
+/// The Java client ends at the first empty block and ignores the rest. liblz4 reads on, and finds no end mark or a surplus byte.
+const READ_BY_JAVA_ALONE: [&str; 4] = [
+    "an empty stored block in place of the end mark",
+    "an empty stored block before a surplus byte",
+    "an empty compressed block in place of the end mark",
+    "an empty compressed block before a surplus byte",
+];
+
+/// The codec, the name, the verdict and the bytes of each frame in [`JAVA`].
+fn java_frames() -> impl Iterator<Item = (Compression, &'static str, &'static str, Vec<u8>)> {
+    JAVA.lines().map(|line| {
         let [codec, name, verdict, hex] = line.split('\t').collect::<Vec<_>>()[..] else {
             panic!("a line must have four fields: {line}");
         };
-        let codec = Compression::from_name(codec).expect("a codec");
-        let body: Vec<u8> = (0..hex.len() / 2)
-            .map(|i| u8::from_str_radix(&hex[2 * i..2 * i + 2], 16).expect("hexadecimal"))
-            .collect();
-        let read = match three_records(codec, &body) {
+        let body = (0..hex.len() / 2)
+            .map(|i| u8::from_str_radix(&hex[2 * i..2 * i + 2], 16).expect("hexadecimal"));
+        (Compression::from_name(codec).expect("a codec"), name, verdict, body.collect())
+    })
+}
+
+/// Goal: Ottla accepts a producer's frame exactly if Kafka's consumers can read it. Otherwise they would stop there for ever.
+#[test]
+fn frames_are_accepted_exactly_if_kafkas_consumer_reads_them() {
+    let mut differing = Vec::new();
+    for (codec, name, verdict, body) in java_frames() {
+        let expected = if READ_BY_JAVA_ALONE.contains(&name) { "refuses" } else { verdict };
+        let unpacked = Unpacker::default().read(codec, &body, LIMIT, Bytes::copy_from_slice);
+        let read = match unpacked.clone().and_then(three_records) {
             Ok(()) => "reads",
             Err(_) => "refuses",
         };
-        if read != verdict {
+        if read != expected {
             differing.push(format!("{}, {name}: Kafka {verdict}, here: {read}", codec.name()));
+        }
+        if unpacked.is_ok() {
+            assert_eq!(decompress(codec, &body, LIMIT), unpacked, "{name}, read from a log");
         }
     }
     assert!(differing.is_empty(), "{differing:#?}");
 }
 
-fn three_records(codec: Compression, body: &[u8]) -> Result<(), BatchError> {
-    check_for_consumers(codec, body)?;
-    let unpacked = decompress(codec, body, LIMIT)?;
+/// Goal: the lz4 frames that earlier releases accepted, although Kafka refuses them, can still be read from a log.
+#[test]
+fn stored_lz4_frames_that_kafka_refuses_stay_readable() {
+    let kinds = ["last literals", "last match", "at the beginning", "within a record", "linked"];
+    let is_of_kind = |name: &str| kinds.iter().any(|kind| name.contains(kind));
+    let mut count = 0;
+    for (codec, name, verdict, body) in java_frames() {
+        if verdict == "refuses" && is_of_kind(name) && !name.contains("65537") {
+            assert_eq!(decompress(codec, &body, LIMIT).and_then(three_records), Ok(()), "{name}");
+            count += 1;
+        }
+    }
+    assert_eq!(count, 17);
+}
+
+fn three_records(unpacked: Bytes) -> Result<(), BatchError> {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     (0..3).for_each(|_| builder.push(0, None, None, &[]));
     let header = BatchHeader::parse(&builder.build())?;
@@ -220,5 +250,5 @@ fn linked_lz4_blocks_can_be_unpacked() {
     frame.extend([0; 4]);
     let unpacked = decompress(Compression::Lz4, &frame, LIMIT).expect("decompresses");
     assert_eq!(unpacked, [first, second].concat());
-    assert!(check_for_consumers(Compression::Lz4, &frame).is_err());
+    assert!(Unpacker::default().read(Compression::Lz4, &frame, LIMIT, |_| ()).is_err());
 }

@@ -7,8 +7,9 @@ use super::{is_legacy, messages, to_batch};
 use crate::records::batch_error::BatchError;
 use crate::records::batches::batches;
 use crate::records::builder::BatchOptions;
-use crate::records::compression::{Compression, compress};
+use crate::records::compression::{Compression, Unpacker, compress};
 use crate::records::crc::crc32;
+use crate::records::header::BATCH_HEADER_SIZE;
 use crate::records::record::records;
 
 type Pair = (Option<Vec<u8>>, Option<Vec<u8>>);
@@ -108,4 +109,21 @@ fn invalid_message_sets_are_rejected() {
     let mut flipped = message(0, 0, 0, 0, &(None, Some(vec![1])));
     *flipped.last_mut().expect("bytes") ^= 1;
     assert!(matches!(messages(&Bytes::from(flipped), 9), Err(BatchError::CrcMismatch { .. })));
+}
+
+/// Goal: an lz4 frame that consumers cannot read does not reach them through an old message set, which is compressed anew.
+#[test]
+fn an_unusual_lz4_frame_is_replaced_by_the_conversion() {
+    let inner = set(1, &[(None, Some(b"value".to_vec()))]);
+    let mut frame = compress(Compression::Lz4, None, b"").expect("compresses")[..7].to_vec();
+    for block in [&inner[..9], &[], &inner[9..]] {
+        frame.extend((block.len() as u32 | 1 << 31).to_le_bytes());
+        frame.extend(block);
+    }
+    frame.extend([0; 4]);
+    let check = |frame: &[u8]| Unpacker::default().read(Compression::Lz4, frame, 1 << 20, |_| ());
+    assert!(check(&frame).is_err());
+    let outer = message(1, Compression::Lz4.code(), 0, 5000, &(None, Some(frame)));
+    let batch = to_batch(&outer.into(), BatchOptions::default(), 1 << 20).expect("converts");
+    assert_eq!(check(&batch.expect("some")[BATCH_HEADER_SIZE..]), Ok(()));
 }
