@@ -13,6 +13,8 @@ use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 
 use crate::node::{Ended, Folder, Node, finish, ottla, until, within};
 
+mod moves;
+
 /// Limit for anything a cluster does.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 

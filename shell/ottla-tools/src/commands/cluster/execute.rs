@@ -30,20 +30,19 @@ const REORDERS_MAX: usize = 5_000;
 /// those reassignments if it has a throttle for them, or if they drain the node that is being decommissioned.
 pub(super) async fn execute(
     planner: &mut MovePlanner<'_>,
-    rate: Option<u64>,
+    mut throttle: MoveThrottle,
     at_once: usize,
 ) -> CommandResult<usize> {
     let admin = planner.admin;
     let leaving = planner.leaving;
-    let mut throttle = MoveThrottle::new(admin, rate).await?;
     let moving = admin.list_reassignments().await?.into_iter().filter(|(_, moving)| {
-        rate.is_some() || leaving.is_some_and(|id| moving.removing.contains(&id))
+        throttle.has_rate() || leaving.is_some_and(|id| moving.removing.contains(&id))
     });
     let begun: Vec<TopicPartition> = moving.map(|(partition, _)| partition).collect();
     let moved = async {
         if !begun.is_empty() {
             throttle.apply_to(admin, begun.iter().map(|one| &one.topic)).await?;
-            until_earlier_done(admin, &begun).await?;
+            until_earlier_done(admin, &begun, &mut throttle).await?;
         }
         move_all(planner, &mut throttle, at_once).await
     };
@@ -78,7 +77,7 @@ async fn move_all(
         // The controller's balancer or another command is moving replicas too. The rest of the plan assumes that those moves have
         // finished, so wait for them.
         if copies == 0 && !moves_in_progress.is_empty() {
-            until_earlier_done(admin, moves_in_progress).await?;
+            until_earlier_done(admin, moves_in_progress, throttle).await?;
             continue;
         }
         let total = copied + moves.iter().map(ProposedMove::copies).sum::<usize>();
@@ -88,7 +87,7 @@ async fn move_all(
         round.iter().for_each(|one| planner.goals.note_begun(one));
         let begun: Vec<TopicPartition> = round.iter().map(|one| partition_of(one)).collect();
         until_on_disks(admin, &round, throttle).await?;
-        until_done(admin, &begun, |left| {
+        until_done(admin, &begun, throttle, |left| {
             let done = copied + copies.saturating_sub(left);
             output::eprint_line(&format!("copied {done} of {total} replicas"));
         })
@@ -173,8 +172,7 @@ async fn until_on_disks(
     for proposed in round {
         for (broker, path) in changes_disks(proposed) {
             while !is_on_disk(admin, proposed, *broker, path).await? {
-                // The controller does not know of moves between disks, and may have removed the throttle. So set it again.
-                throttle.apply_to(admin, std::iter::empty()).await?;
+                throttle.renew(admin).await?;
                 admin.client().env().sleep(POLL_INTERVAL).await;
             }
         }
@@ -203,16 +201,18 @@ async fn is_on_disk(
 async fn until_earlier_done(
     admin: &Admin<OsEnv>,
     partitions: &[TopicPartition],
+    throttle: &mut MoveThrottle,
 ) -> CommandResult<()> {
     let report =
         |left| output::eprint_line(&format!("{left} replicas of earlier moves are left to copy"));
-    until_done(admin, partitions, report).await
+    until_done(admin, partitions, throttle, report).await
 }
 
 /// Waits until none of these partitions is moving. `report` gets the number of missing replicas when it changes.
 async fn until_done(
     admin: &Admin<OsEnv>,
     partitions: &[TopicPartition],
+    throttle: &mut MoveThrottle,
     mut report: impl FnMut(usize),
 ) -> CommandResult<()> {
     let mut before = usize::MAX;
@@ -233,6 +233,7 @@ async fn until_done(
         if !moves_in_progress {
             return Ok(());
         }
+        throttle.renew(admin).await?;
         // The wait goes on, because the broker may only be restarting.
         let brokers = admin.describe_brokers().await?.brokers;
         let up: BTreeSet<i32> =

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::execute::execute;
 use super::plan::{self, MovePlanner};
+use super::throttle::MoveThrottle;
 use super::{ClusterFlags, CommandResult, Failure, Format};
 use crate::exit::Exit;
 use crate::output;
@@ -54,12 +55,13 @@ pub(super) async fn rebalance(admin: &Admin<OsEnv>, flags: &Rebalance) -> Comman
     if dry_run {
         return show(&mut planner, output).await;
     }
+    let throttle = MoveThrottle::new(admin, throttle, None).await?;
     let copied = execute(&mut planner, throttle, at_once as usize).await?;
     admin.elect_leaders(Election::Preferred, None).await?;
     if planner.is_partial {
         return Err(Failure::Other(format!(
             "the cluster is balanced only in part ({copied} replicas copied): a broker is down or slow, a replica is out of sync or damaged \
-             (see `ottla cluster health`), or a move is hindered as named above. Run this again when that is mended"
+             (see `ottla cluster health`), or a move is hindered as named above. Run this again when that is fixed"
         )));
     }
     output::print(&format!("balanced: {copied} replicas copied\n"));
@@ -80,6 +82,7 @@ pub(super) async fn decommission(admin: &Admin<OsEnv>, flags: &Decommission) -> 
     if dry_run {
         return show(&mut planner, output).await;
     }
+    let throttle = MoveThrottle::new(admin, throttle, Some(id)).await?;
     if broker.is_some() {
         refuse_if_hindered(&mut planner, id).await?;
         admin.set_broker_closed(id, true).await?;

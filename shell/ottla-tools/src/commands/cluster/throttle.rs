@@ -1,13 +1,18 @@
 //! Applies `--throttle`. It never permanently changes a throttle that somebody else has set.
+//!
+//! A cluster has one rate for all moves. A second command with another rate would replace the first one's limit, and would lift it
+//! when it ends. So that command is refused, unless it continues the same decommission. Commands with the same rate share the
+//! setting, and it is removed only when no reassignment is left.
 
 use std::collections::BTreeMap;
 
 use ottla_client::Admin;
-use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
+use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Reassignment, Resource};
 use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str};
 
-use super::CommandResult;
+use super::{CommandResult, Failure};
+use crate::output;
 
 /// Ottla's own key. It applies only to replicas that are moving, and the controller removes it when they have arrived.
 const MOVE_RATE: &str = "ottla.move.throttled.rate";
@@ -23,21 +28,60 @@ const ALL_BROKERS: Resource = Resource::Broker(None);
 
 pub(super) struct MoveThrottle {
     rate: Option<u64>,
+    /// The node that the command decommissions, if any.
+    leaving: Option<i32>,
     has_move_rate: bool,
-    /// The changes that restore the settings of the brokers, and of each topic.
+    /// The changes that restore the settings of the brokers, and of each topic. The first list is empty until the limit is set.
     restores_brokers: Vec<ConfigChange>,
     restores_topics: BTreeMap<Str, Vec<ConfigChange>>,
 }
 
 impl MoveThrottle {
-    /// Creates the throttle without changing any setting of the cluster yet.
-    pub(super) async fn new(admin: &Admin<OsEnv>, rate: Option<u64>) -> CommandResult<Self> {
-        Ok(MoveThrottle {
+    /// Creates the throttle without changing any setting of the cluster yet. Fails if other moves have another limit.
+    pub(super) async fn new(
+        admin: &Admin<OsEnv>,
+        rate: Option<u64>,
+        leaving: Option<i32>,
+    ) -> CommandResult<Self> {
+        let throttle = MoveThrottle {
             rate,
+            leaving,
             has_move_rate: rate.is_some() && all_have_move_rate(admin).await?,
             restores_brokers: Vec::new(),
             restores_topics: BTreeMap::new(),
-        })
+        };
+        throttle.refuse_if_in_use(admin).await?;
+        Ok(throttle)
+    }
+
+    pub(super) fn has_rate(&self) -> bool {
+        self.rate.is_some()
+    }
+
+    async fn refuse_if_in_use(&self, admin: &Admin<OsEnv>) -> CommandResult<()> {
+        let Some(rate) = self.rate else { return Ok(()) };
+        let moving = admin.list_reassignments().await?;
+        let continues = |id| moving.values().any(|one| one.removing.contains(&id));
+        let is_foreign =
+            |one: &Reassignment| self.leaving.is_none_or(|id| !one.removing.contains(&id));
+        let has_foreign_moves = moving.values().any(is_foreign);
+        if self.leaving.is_some_and(continues) && !has_foreign_moves {
+            return Ok(());
+        }
+        if self.has_move_rate {
+            if let Some(other) = move_rate(admin).await?.filter(|other| *other != rate) {
+                return Err(Failure::Other(format!(
+                    "other moves are limited to {other} bytes per second, and a cluster has one limit for all moves. Wait until they \
+                     end, or share their limit with `--throttle {other}`. To change it for all moves, run `ottla config set \
+                     {MOVE_RATE}={rate}` first"
+                )));
+            }
+        } else if has_foreign_moves && has_kafka_rate(admin).await? {
+            let text = "other moves are under way with Kafka's replication throttle, which this command would replace. Run this \
+                again when they have ended";
+            return Err(Failure::Other(text.to_owned()));
+        }
+        Ok(())
     }
 
     /// Makes sure that the limit holds for moves of these topics, and for those between disks.
@@ -46,14 +90,19 @@ impl MoveThrottle {
         admin: &Admin<OsEnv>,
         topics: impl Iterator<Item = &Str>,
     ) -> CommandResult<()> {
-        let Some(rate) = self.rate.map(|rate| rate.to_string()) else { return Ok(()) };
+        let Some(rate) = self.rate else { return Ok(()) };
+        let is_set = !self.restores_brokers.is_empty();
+        if !is_set {
+            // Another command may have begun while this one was planning.
+            self.refuse_if_in_use(admin).await?;
+        }
         if self.has_move_rate {
             self.restores_brokers = vec![ConfigChange::Delete(MOVE_RATE.into())];
-            let change = ConfigChange::Set(MOVE_RATE.into(), rate.into());
-            return Ok(admin.alter_configs(&ALL_BROKERS, &[change], false).await?);
+            return if is_set { self.renew(admin).await } else { set_move_rate(admin, rate).await };
         }
-        if self.restores_brokers.is_empty() {
-            self.restores_brokers = replace(admin, &ALL_BROKERS, &KAFKA_RATES, &rate).await?;
+        if !is_set {
+            self.restores_brokers =
+                replace(admin, &ALL_BROKERS, &KAFKA_RATES, &rate.to_string()).await?;
         }
         for topic in topics {
             if !self.restores_topics.contains_key(topic) {
@@ -65,7 +114,31 @@ impl MoveThrottle {
         Ok(())
     }
 
+    /// Sets [`MOVE_RATE`] again if it was removed. The controller does not know of moves between disks, and a command that ends may
+    /// not have seen this one's moves yet. A rate that the operator has changed stays.
+    pub(super) async fn renew(&mut self, admin: &Admin<OsEnv>) -> CommandResult<()> {
+        let (Some(rate), true) = (self.rate, self.has_move_rate) else { return Ok(()) };
+        if self.restores_brokers.is_empty() {
+            return Ok(());
+        }
+        match move_rate(admin).await? {
+            None => set_move_rate(admin, rate).await?,
+            Some(now) if now != rate => {
+                output::eprint_line(&format!(
+                    "the limit for moves was changed to {now} bytes per second"
+                ));
+                self.rate = Some(now);
+            }
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
     pub(super) async fn remove(self, admin: &Admin<OsEnv>) -> CommandResult<()> {
+        // The limit stays for the moves that go on. The controller removes it after the last of them.
+        if self.has_move_rate && !admin.list_reassignments().await?.is_empty() {
+            return Ok(());
+        }
         for (topic, changes) in self.restores_topics {
             unless_deleted(admin.alter_configs(&Resource::Topic(topic), &changes, false).await)?;
         }
@@ -74,6 +147,35 @@ impl MoveThrottle {
         }
         Ok(())
     }
+}
+
+/// The value of [`MOVE_RATE`] for the whole cluster, if it is set.
+async fn move_rate(admin: &Admin<OsEnv>) -> CommandResult<Option<u64>> {
+    let entries = admin.describe_configs(&ALL_BROKERS).await?;
+    let entry = entries.iter().find(|entry| entry.name == MOVE_RATE && is_dynamic(entry));
+    Ok(entry.and_then(|entry| entry.value.as_ref()?.trim().parse().ok()))
+}
+
+async fn set_move_rate(admin: &Admin<OsEnv>, rate: u64) -> CommandResult<()> {
+    let change = ConfigChange::Set(MOVE_RATE.into(), rate.to_string().into());
+    Ok(admin.alter_configs(&ALL_BROKERS, &[change], false).await?)
+}
+
+/// Whether one of Kafka's rates is set for a responding broker, or for all brokers.
+async fn has_kafka_rate(admin: &Admin<OsEnv>) -> CommandResult<bool> {
+    let status = admin.cluster_status().await?;
+    let brokers = super::facts::responsive_brokers(&status).into_iter().map(Some);
+    for broker in brokers.chain([None]) {
+        let entries = admin.describe_configs(&Resource::Broker(broker)).await?;
+        if entries.iter().any(|entry| KAFKA_RATES.contains(&&*entry.name) && is_dynamic(entry)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn is_dynamic(entry: &ConfigEntry) -> bool {
+    matches!(entry.source, ConfigSource::DynamicBroker | ConfigSource::DynamicDefaultBroker)
 }
 
 /// Whether every responding broker supports `MOVE_RATE`. Apache Kafka and older releases of Ottla would store the key but ignore
