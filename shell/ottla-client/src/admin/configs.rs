@@ -97,6 +97,15 @@ impl Resource {
         }
     }
 
+    /// The resource's name in error messages.
+    fn in_words(&self) -> String {
+        match self {
+            Resource::Topic(name) | Resource::Group(name) => format!("\"{name}\""),
+            Resource::Broker(Some(id)) => format!("broker {id}"),
+            Resource::Broker(None) => "the brokers".to_owned(),
+        }
+    }
+
     /// Requests about one broker's own configuration must go to that broker; all others go to `others`.
     fn target(&self, others: Target) -> Target {
         match self {
@@ -146,7 +155,7 @@ impl<E: Env> Admin<E> {
         let (resource_type, resource_name) = resource.code_and_name();
         let requested = DescribeConfigsResource {
             resource_type,
-            resource_name: resource_name.clone(),
+            resource_name,
             configuration_keys: None,
             ..DescribeConfigsResource::default()
         };
@@ -157,7 +166,7 @@ impl<E: Env> Admin<E> {
             include_documentation: documented,
             ..DescribeConfigsRequest::default()
         };
-        let doing = || format!("read the configuration of \"{resource_name}\"");
+        let doing = || format!("read the configuration of {}", resource.in_words());
         let answered = self.client.retry(resource.target(Target::Any), &request, |response| {
             let mut results = response.results.iter();
             results.try_for_each(|answer| {
@@ -207,14 +216,14 @@ impl<E: Env> Admin<E> {
         let request = IncrementalAlterConfigsRequest {
             resources: vec![AlterConfigsResource {
                 resource_type,
-                resource_name: resource_name.clone(),
+                resource_name,
                 configs: changes.iter().map(altered).collect(),
                 ..AlterConfigsResource::default()
             }],
             validate_only,
             ..IncrementalAlterConfigsRequest::default()
         };
-        let doing = || format!("change the configuration of \"{resource_name}\"");
+        let doing = || format!("change the configuration of {}", resource.in_words());
         let check = |response: &IncrementalAlterConfigsResponse| {
             let mut responses = response.responses.iter();
             responses.try_for_each(|answer| {

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::{Args, Subcommand};
 use ottla_client::Admin;
 use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
+use ottla_config::UpdateMode;
 use ottla_config::keys::find_broker;
 use ottla_env::os::OsEnv;
-use ottla_protocol::Str;
+use ottla_protocol::{ErrorCode, Str};
 use serde_json::json;
 
 use super::topic::{setting, warn_of_idle_settings};
@@ -191,7 +192,18 @@ async fn change(
         Some(value) => ConfigChange::Set(Str::from(*key), Str::from(*value)),
         None => ConfigChange::Delete(Str::from(*key)),
     });
-    admin.alter_configs(resource, &Vec::from_iter(changes), dry_run).await?;
+    if let Err(error) = admin.alter_configs(resource, &Vec::from_iter(changes), dry_run).await {
+        let is_of_brokers = matches!(resource, Resource::Broker(_));
+        let is_rejected =
+            matches!(error.code(), Some(ErrorCode::InvalidRequest | ErrorCode::InvalidConfig));
+        return Err(match wanted.iter().find(|(key, _)| is_read_only(key)) {
+            Some((key, _)) if is_of_brokers && is_rejected => Failure::Other(format!(
+                "{key} cannot change while a node runs, so nothing was changed. Set it in the configuration of each node, and \
+                 restart the nodes"
+            )),
+            _ => error.into(),
+        });
+    }
     warn_of_idle_settings(
         resource,
         wanted.iter().filter_map(|(key, value)| Some((*key, (*value)?))),
@@ -216,6 +228,10 @@ async fn change(
         }
     }
     Ok(Exit::Done)
+}
+
+fn is_read_only(key: &str) -> bool {
+    find_broker(key).is_some_and(|def| def.update == UpdateMode::ReadOnly)
 }
 
 fn unknown(key: &str) -> Failure {

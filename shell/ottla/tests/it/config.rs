@@ -1,6 +1,6 @@
 //! `ottla config`, and sources of settings.
 
-use crate::node::{Folder, finish, ottla};
+use crate::node::{Folder, Node, finish, ottla};
 
 #[test]
 fn a_valid_file_passes() {
@@ -139,4 +139,17 @@ fn the_version_is_printed_and_unknown_words_are_rejected() {
     let bad_set = finish(ottla(&folder).args(["config", "check", "--set", "novalue"]));
     assert_eq!(bad_set.code, Some(1));
     assert!(bad_set.err.contains("\"novalue\" is not key=value"), "{bad_set:?}");
+}
+
+#[test]
+fn a_key_that_cannot_change_at_run_time_asks_for_a_restart() {
+    let folder = Folder::new();
+    let node = Node::start(ottla(&folder).args(["server", "--listen", "127.0.0.1:0"]));
+    let address = node.address.to_string();
+    let set = |setting| finish(ottla(&folder).args(["config", "set", setting, "-b", &address]));
+    let ended = set("num.partitions=3");
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert!(ended.err.contains("num.partitions cannot change") && ended.err.contains("restart"));
+    let ended = set("min.insync.replicas=0");
+    assert!(ended.err.contains("cannot change the configuration of the brokers"), "{ended:?}");
 }
