@@ -450,7 +450,6 @@ fn data_dir_options(
         lost_directories: config.ottla.log_dirs_lost.clone(),
         expects_kafka: disk.is_shared(),
         serves_from_followers: config.replication.replica_selector != ReplicaSelector::Leader,
-        wal_cap_bytes: u64::try_from(config.ottla.wal_size_max).unwrap_or(0),
         is_wal_cap_fixed: config.layers.is_set("ottla.wal.size.max"),
         retention_check_ms: u64::try_from(config.log.retention_check_interval_ms).unwrap_or(1),
         aside_retention_ms: config.ottla.aside_retention_ms,
@@ -458,7 +457,10 @@ fn data_dir_options(
         handles_max: limits.log_files,
         ..DataDirOptions::new(folder)
     };
-    folders.map(|folder| of(folder).with_buffers(limits.buffers)).collect()
+    let wal_cap_bytes = config.ottla.wal_size_max.unsigned_abs();
+    folders
+        .map(|folder| of(folder).with_wal_cap(wal_cap_bytes).with_buffers(limits.buffers))
+        .collect()
 }
 
 /// Applies changed limits until the node drains.

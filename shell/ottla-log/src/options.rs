@@ -171,14 +171,19 @@ impl DataDirOptions {
         self.reserve_bytes = self.reserve_bytes.min(total / RESERVE_PARTS);
         let cap = total / WAL_PARTS;
         if !self.is_wal_cap_fixed && cap < self.wal_cap_bytes {
-            self.wal_cap_bytes = cap;
-            self.wal_file_bytes = self.wal_file_bytes.min(cap / 8);
-            // Limit the staging buffers to half the size of the write-ahead log, because that log must be able to hold all their
-            // entries.
-            let staged = usize::try_from(cap / 2).unwrap_or(usize::MAX);
-            self = self.with_buffers(staged);
+            self = self.with_wal_cap(cap);
         }
         self.checked()
+    }
+
+    /// Limits the write-ahead log to `cap_bytes`, and lowers the sizes of its files and buffers to fit.
+    #[must_use]
+    pub fn with_wal_cap(mut self, cap_bytes: u64) -> DataDirOptions {
+        self.wal_cap_bytes = cap_bytes;
+        self.wal_file_bytes = self.wal_file_bytes.min(cap_bytes / 8);
+        // Limit the staging buffers to half the size of the write-ahead log, because that log must be able to hold all their
+        // entries.
+        self.with_buffers(usize::try_from(cap_bytes / 2).unwrap_or(usize::MAX))
     }
 
     /// Limits the staging buffers to `budget_bytes`.

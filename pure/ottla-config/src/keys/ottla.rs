@@ -48,7 +48,8 @@ keys! {
         /// leaves that to the operating system, as Kafka does. Metadata is on stable storage in both cases.
         flush: FlushMode = "wal", Check::OneOf(&["wal", "none"]), "ottla.flush", ReadOnly, High;
         /// Largest size of the write-ahead log. It limits how long a start after a crash takes. If it is not set, the
-        /// log uses at most an eighth of the disk.
+        /// log uses at most an eighth of the disk. A batch may take a quarter of the limit. The file `wal/reserve`, of up to
+        /// 32 MiB, does not count.
         wal_size_max: i64 = "1073741824", at_least(16_777_216), "ottla.wal.size.max",
             ReadOnly, Medium;
         /// How long a log that is set aside is kept. With -1, it has no time limit. In both cases the oldest ones are

@@ -149,3 +149,21 @@ fn a_replica_on_a_missing_disk_stays_offline_in_a_new_epoch() {
     shell(&folder, "rm -r b; mv disk b");
     assert_eq!(read(&folder, "a,b", &[]), ["paid\n"; 2]);
 }
+
+/// Goal: the files of the write-ahead log stay within the smallest limit. Method: more records than that, spread over so many
+/// partitions that no write is a direct append.
+#[test]
+fn the_write_ahead_log_keeps_to_a_small_limit() {
+    let folder = Folder::new();
+    let node = Node::start(&mut server(&folder, "a", &["--set", "ottla.wal.size.max=16777216"]));
+    assert_eq!(run(&folder, &node, &["topic", "create", "t", "-p", "200"]).code, Some(0));
+    let value = "x".repeat(1000);
+    folder.file("lines", &String::from_iter((0..24_000).map(|key| format!("{key}:{value}\n"))));
+    let binary = env!("CARGO_BIN_EXE_ottla");
+    shell(&folder, &format!("'{binary}' produce t -K : -b {} < lines", node.address));
+    stop(node);
+    let files = std::fs::read_dir(folder.path().join("a/wal")).unwrap().map(Result::unwrap);
+    let files = files.filter(|file| file.file_name() != "reserve");
+    let bytes: u64 = files.map(|file| file.metadata().unwrap().len()).sum();
+    assert!(bytes <= 16_777_216, "{bytes} bytes");
+}
