@@ -31,7 +31,7 @@ pub enum ClusterCommand {
     Status(StatusFlags),
     /// List problems, the worst first. Exits with 1 if there are any.
     Health(StatusFlags),
-    /// List the parts that would not survive one failure, and open listeners, each with its cure.
+    /// List the parts that would not survive one failure, and open listeners, each with its fix.
     Advise(StatusFlags),
     /// Say whether all partitions take writes and the quorum holds while a node is stopped. Exits with 1 if not.
     MayStop(may_stop::MayStop),
@@ -45,7 +45,7 @@ pub enum ClusterCommand {
     Elect(elect::Elect),
     /// Give up the records that `health` names as damaged or missing, so that readers go on. They are lost for good.
     AcceptLoss(accept_loss::AcceptLoss),
-    /// Split the time of produce and fetch requests into its waits, and name the likely cure of each.
+    /// Split the time of produce and fetch requests into its waits, and name the likely fix for each.
     WhySlow(why_slow::WhySlow),
 }
 

@@ -14,20 +14,20 @@ use ottla_tools::units;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Add a point to a backup. It copies only what is new.
+    /// Add a restore point to a backup. It copies only what is new.
     Create(CreateBackup),
-    /// List the points, with their times and sizes.
+    /// List the restore points, with their times and sizes.
     #[command(alias = "ls")]
     List {
         /// The backup's folder or bucket.
         url: String,
-        /// List the topics that have had this name instead, each with its id and its last point.
+        /// List the topics that have had this name instead, each with its id and its last restore point.
         #[arg(short, long)]
         topic: Option<String>,
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Read and check every byte. Fails unless each point can be restored.
+    /// Read and check every byte. Fails unless each restore point can be restored.
     Verify {
         /// The backup's folder or bucket.
         url: String,
@@ -40,16 +40,16 @@ pub(crate) enum BackupCommand {
 pub(crate) struct CreateBackup {
     /// A folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
     pub(super) url: String,
-    /// Go on, and add a point whenever the newest is this old, such as 1m.
+    /// Go on, and add a restore point whenever the newest is this old, such as 1m.
     #[arg(long, value_name = "TIME", value_parser = span)]
     pub(super) every: Option<Duration>,
-    /// Delete the points that are older. The newest always stays. The backup remembers it, and begins with 7d.
+    /// Delete the restore points that are older. The newest always stays. The backup remembers it, and begins with 7d.
     #[arg(long, value_name = "TIME", value_parser = span)]
     pub(super) keep: Option<Duration>,
     /// Let --keep shorten the time that the backup remembers.
     #[arg(long, requires = "keep")]
     shorten: bool,
-    /// Copy every topic again, so that the point needs no earlier pack. A regular writer of the URL is asked to do it.
+    /// Copy every topic again, so that the restore point needs no earlier pack. A regular writer of the URL is asked to do it.
     #[arg(long)]
     pub(super) full: bool,
     #[command(flatten)]
@@ -60,10 +60,10 @@ pub(crate) struct CreateBackup {
 pub(crate) struct RestoreBackup {
     /// The backup's folder or bucket.
     pub(super) url: String,
-    /// Take the last point up to this time, such as 2026-11-22T18:00:00Z or -1h. Without a zone it is UTC. By default the newest.
+    /// Take the last restore point up to this time, such as 2026-11-22T18:00:00Z or -1h. Without a zone it is UTC. By default the newest.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time)]
     pub(super) at: Option<RestoreTime>,
-    /// Take the point with this number.
+    /// Take the restore point with this number.
     #[arg(long, value_name = "N", conflicts_with = "at")]
     point: Option<u64>,
     /// An empty data directory; repeat the flag for each node on this machine.
@@ -79,7 +79,7 @@ pub(crate) struct RestoreBackup {
     /// The node of each --data, if other machines restore the others.
     #[arg(long, value_name = "IDS", value_delimiter = ',', requires = "brokers")]
     node: Vec<u32>,
-    /// Restore only this topic, into a running cluster that lacks it. It comes from the last point that has it.
+    /// Restore only this topic, into a running cluster that lacks it. It comes from the last restore point that has it.
     #[arg(short, long)]
     pub(super) topic: Option<String>,
     /// Choose among several topics that have had this name. `ottla backup list --topic` shows their ids.
