@@ -107,7 +107,8 @@ impl Balancer {
         };
         let is_busy = pace.acts && !(self.under_way.is_empty() && begin.is_empty());
         let report = BalanceReport { waits, ..self.report(plan, &begin) };
-        BalanceRound { begin, cancel, is_busy, report, history: BalanceHistory::of(&view) }
+        let history = BalanceHistory::of(&view, |topic, at| self.history.low_bytes(topic, at));
+        BalanceRound { begin, cancel, is_busy, report, history }
     }
 
     /// Notes that the cluster has accepted a move.

@@ -1,4 +1,4 @@
-//! `DiskFill`: how full one disk is in a plan, and the check for free space that every goal uses.
+//! `DiskFill`: how full one disk is in a plan, and the check for free space that every goal and every new replica uses.
 
 use ottla_protocol::Str;
 
@@ -69,9 +69,14 @@ impl DiskFill {
     /// A missing replica leaves a partition writable, but a full disk stops all of its partitions. So no goal, however urgent, uses
     /// the last fifth of a disk. Each replica counts with its peak size, because retention makes sizes fall and rise again.
     /// Replicas that move away count until they are gone.
-    fn has_room(&self, peak_bytes: i64) -> bool {
+    pub(crate) fn has_room(&self, peak_bytes: i64) -> bool {
         let more = peak_bytes + self.departing;
         !self.is_exhausted && (self.peak_share(more) <= FULL || self.leaves_ample_space(more))
+    }
+
+    /// The bytes that replicas can still use. 0 for a disk of unknown size.
+    pub(crate) fn free_bytes(&self) -> i64 {
+        if self.is_exhausted { 0 } else { (self.total - self.used - self.reserved).max(0) }
     }
 
     /// The usage up to which moves that even out the brokers may fill this disk. It may become as full as the source disk `giver`.

@@ -1,5 +1,8 @@
 //! Spreads preferred leaders over the brokers by reordering replica lists, which copies no data. It first evens out how many
-//! partitions each broker leads, and then the traffic of those partitions.
+//! partitions each broker leads, in total and of each topic, and then the traffic of those partitions.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::level::{LevelShares, Levelled};
 use crate::model::ClusterModel;
@@ -11,11 +14,14 @@ const EXCESS_TRAFFIC_MIN: f64 = 100_000.0;
 /// until it is down to `EASED` times the mean.
 const BUSY: f64 = 1.2;
 const EASED: f64 = 1.05;
+/// Evening out a topic may raise a broker's traffic to this multiple of the mean. The margin below `BUSY` keeps the two goals from
+/// undoing each other's moves when the traffic fluctuates.
+const TOLERATED: f64 = 1.1;
 /// The search for more even traffic stops after it has examined this many replicas for one plan. The next plan continues the work.
 const EFFORT_MAX: usize = 5_000_000;
 
 pub(crate) fn by_number(model: &mut ClusterModel<'_>) {
-    let mut shares = LevelShares::new(model.nodes.len());
+    let mut counts = vec![0_usize; model.nodes.len()];
     for part in 0..model.parts.len() {
         let placed = &model.parts[part];
         let (is_healthy, Some(first)) = (placed.is_healthy, placed.slots.first()) else { continue };
@@ -23,14 +29,15 @@ pub(crate) fn by_number(model: &mut ClusterModel<'_>) {
         let takers =
             placed.slots.iter().map(|slot| slot.node).filter(|at| model.nodes[*at].takes());
         let successor = takers.filter(|_| is_healthy && !model.nodes[first.node].takes());
-        if let Some(to) = successor.min_by_key(|to| shares.counts[*to]) {
+        if let Some(to) = successor.min_by_key(|to| counts[*to]) {
             let broker = model.nodes[first.node].id;
             lead(model, part, to, MoveReason::Leaving { broker });
         }
-        shares.add(model.parts[part].slots[0].node, part, is_healthy);
+        counts[model.parts[part].slots[0].node] += 1;
     }
-    let takers = model.takers.clone();
-    shares.level(&mut LeaderLevel(model), &takers);
+    let mut leaders = LeaderLevel::new(model);
+    leaders.level_totals();
+    leaders.level_topics();
 }
 
 fn lead(model: &mut ClusterModel<'_>, part: usize, to: usize, reason: MoveReason) {
@@ -41,13 +48,100 @@ fn lead(model: &mut ClusterModel<'_>, part: usize, to: usize, reason: MoveReason
     }
 }
 
-struct LeaderLevel<'a, 'b>(&'a mut ClusterModel<'b>);
+struct LeaderLevel<'a, 'b> {
+    model: &'a mut ClusterModel<'b>,
+    /// The number of partitions that a broker leads, by topic and broker.
+    led: BTreeMap<(usize, usize), usize>,
+    /// Allows only the moves that leave the leaders of their topic at least as evenly spread as they are.
+    keeps_topics_even: bool,
+}
+
+impl<'a, 'b> LeaderLevel<'a, 'b> {
+    fn new(model: &'a mut ClusterModel<'b>) -> Self {
+        let mut led = BTreeMap::new();
+        for placed in &model.parts {
+            if let Some(first) = placed.slots.first() {
+                *led.entry((placed.topic, first.node)).or_default() += 1;
+            }
+        }
+        LeaderLevel { model, led, keeps_topics_even: false }
+    }
+
+    fn count(&self, topic: usize, node: usize) -> usize {
+        self.led.get(&(topic, node)).copied().unwrap_or(0)
+    }
+
+    fn level(&mut self, parts: Range<usize>, keeps_topics_even: bool) {
+        let mut shares = LevelShares::new(self.model.nodes.len());
+        for part in parts {
+            let placed = &self.model.parts[part];
+            if let Some(first) = placed.slots.first() {
+                shares.add(first.node, part, placed.is_healthy);
+            }
+        }
+        self.keeps_topics_even = keeps_topics_even;
+        let takers = self.model.takers.clone();
+        shares.level(self, &takers);
+    }
+
+    /// Gives all brokers the same number of leaderships, to within one. It makes a topic uneven only if there is no other way.
+    fn level_totals(&mut self) {
+        for keeps_topics_even in [true, false] {
+            self.level(0..self.model.parts.len(), keeps_topics_even);
+        }
+    }
+
+    /// Gives all brokers the same number of each topic's leaderships, to within one, and then evens out the totals again.
+    ///
+    /// Even totals and even traffic matter more, and may rule out even topics. So the result is discarded unless the topics are
+    /// more even than before and the traffic is no worse. Otherwise each plan would change leaders that the next one changes back.
+    fn level_topics(&mut self) {
+        let is_uneven = |topic: &usize| {
+            let most = self.led.range((*topic, 0)..(topic + 1, 0)).map(|(_, count)| *count).max();
+            let is_short = |node: &usize| Some(self.count(*topic, *node) + 2) <= most;
+            most >= Some(2) && self.model.takers.iter().any(is_short)
+        };
+        let uneven: Vec<usize> = (0..self.model.topics.len()).filter(is_uneven).collect();
+        if uneven.is_empty() {
+            return;
+        }
+        let parts = self.model.parts.iter();
+        let before: Vec<_> = parts.map(|placed| (placed.slots.clone(), placed.reason)).collect();
+        let unevenness = self.unevenness();
+        let excess = excess_traffic(self.model);
+        for topic in uneven {
+            self.level(self.model.topics[topic].parts.clone(), false);
+        }
+        self.level_totals();
+        let is_better = self.unevenness() < unevenness && excess_traffic(self.model) <= excess;
+        for (placed, (slots, reason)) in self.model.parts.iter_mut().zip(before) {
+            if !is_better || placed.slots.first() == slots.first() {
+                (placed.slots, placed.reason) = (slots, reason);
+            }
+        }
+    }
+
+    /// A number that falls with each move that makes a topic's leaders more even.
+    fn unevenness(&self) -> usize {
+        self.led.values().map(|count| count * count).sum()
+    }
+}
+
+/// The sum of the squares of the traffic that brokers lead above what is tolerated.
+fn excess_traffic(model: &ClusterModel<'_>) -> f64 {
+    let led = LedTraffic::of(model);
+    let limit = (led.mean * TOLERATED).max(led.mean + EXCESS_TRAFFIC_MIN / 2.0);
+    model.takers.iter().map(|node| (led.rates[*node] - limit).max(0.0)).map(|one| one * one).sum()
+}
 
 impl Levelled for LeaderLevel<'_, '_> {
     const HAS_CHAINS: bool = true;
 
-    fn allows(&self, part: usize, _from: usize, to: usize) -> bool {
-        self.0.parts[part].slot(to).is_some()
+    fn allows(&self, part: usize, from: usize, to: usize) -> bool {
+        let placed = &self.model.parts[part];
+        placed.slot(to).is_some()
+            && (!self.keeps_topics_even
+                || self.count(placed.topic, from) > self.count(placed.topic, to))
     }
 
     fn group(&self, node: usize) -> usize {
@@ -55,20 +149,23 @@ impl Levelled for LeaderLevel<'_, '_> {
     }
 
     fn groups(&self, part: usize, _from: usize) -> impl Iterator<Item = usize> {
-        self.0.parts[part].slots.iter().map(|slot| slot.node)
+        self.model.parts[part].slots.iter().map(|slot| slot.node)
     }
 
     /// Prefers a partition that the plan changes anyway.
     fn move_cost(&self, part: usize, _from: usize, _to: usize) -> (i64, i64) {
-        (i64::from(self.0.parts[part].reason.is_none()), 0)
+        (i64::from(self.model.parts[part].reason.is_none()), 0)
     }
 
     fn load(&self, _node: usize) -> (i64, usize) {
         (0, 0)
     }
 
-    fn shift(&mut self, part: usize, _from: usize, to: usize) {
-        lead(self.0, part, to, MoveReason::Leaders);
+    fn shift(&mut self, part: usize, from: usize, to: usize) {
+        let topic = self.model.parts[part].topic;
+        self.led.entry((topic, from)).and_modify(|count| *count -= 1);
+        *self.led.entry((topic, to)).or_default() += 1;
+        lead(self.model, part, to, MoveReason::Leaders);
     }
 }
 
@@ -76,25 +173,33 @@ impl Levelled for LeaderLevel<'_, '_> {
 struct LedTraffic {
     rates: Vec<f64>,
     counts: Vec<usize>,
+    /// The mean rate of the brokers that get equal shares.
+    mean: f64,
+}
+
+impl LedTraffic {
+    fn of(model: &ClusterModel<'_>) -> LedTraffic {
+        let mut rates = vec![0.0; model.nodes.len()];
+        let mut counts = vec![0; model.nodes.len()];
+        for placed in &model.parts {
+            let Some(first) = placed.slots.first() else { continue };
+            rates[first.node] += placed.view.traffic as f64;
+            counts[first.node] += 1;
+        }
+        let sum: f64 = model.takers.iter().map(|node| rates[*node]).sum();
+        LedTraffic { rates, counts, mean: sum / model.takers.len().max(1) as f64 }
+    }
 }
 
 /// Busy brokers swap leaderships of busy partitions for quiet ones, so that the numbers of leaders stay as even as they are.
 pub(crate) fn by_traffic(model: &mut ClusterModel<'_>) {
-    let nodes = model.nodes.len();
-    let mut led = LedTraffic { rates: vec![0.0; nodes], counts: vec![0; nodes] };
-    let mut held = vec![Vec::new(); nodes];
-    for (part, placed) in model.parts.iter().enumerate() {
-        let Some(first) = placed.slots.first() else { continue };
-        led.rates[first.node] += placed.view.traffic as f64;
-        led.counts[first.node] += 1;
-        placed
-            .slots
-            .iter()
-            .filter(|_| placed.is_healthy)
-            .for_each(|slot| held[slot.node].push(part));
+    let mut led = LedTraffic::of(model);
+    let mut held = vec![Vec::new(); model.nodes.len()];
+    for (part, placed) in model.parts.iter().enumerate().filter(|(_, placed)| placed.is_healthy) {
+        placed.slots.iter().for_each(|slot| held[slot.node].push(part));
     }
     let mut busy = model.takers.clone();
-    let mean = busy.iter().map(|node| led.rates[*node]).sum::<f64>() / busy.len().max(1) as f64;
+    let mean = led.mean;
     busy.retain(|node| led.rates[*node] > (mean * BUSY).max(mean + EXCESS_TRAFFIC_MIN));
     busy.sort_by(|one, other| led.rates[*other].total_cmp(&led.rates[*one]));
     let mut effort = 0;

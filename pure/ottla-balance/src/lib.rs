@@ -2,6 +2,7 @@
 //!
 //! - [`BalanceView`]: brokers, disks and partitions at one moment.
 //! - [`BrokerLoad`]: the sizes and the traffic that a broker reports.
+//! - [`choose_disk`]: the disk on which a broker creates a replica.
 //! - [`plan`]: all moves that balance a view, each with its reason. It serves the command and the controller.
 //! - [`Balancer`]: the active controller's state between plans. It decides which moves of a plan begin, and when.
 //! - [`BalanceReport`]: the balancer's state, for the console.
@@ -16,6 +17,8 @@ mod history;
 mod moves;
 
 mod disk_fill;
+
+mod new_replica;
 
 mod model;
 
@@ -43,6 +46,9 @@ pub use balancer::{BalanceRound, Balancer, BalancerSettings};
 pub use history::BalanceHistory;
 pub use load::{BrokerLoad, LedTopic, LoadNotes, TrafficByPartition, traffic_between};
 pub use moves::{BalancePlan, BalanceProblem, MoveReason, ProposedMove, RelievedDisks};
+pub use new_replica::{DiskCandidate, choose_disk};
 pub use planner::{PlanGoals, plan};
 pub use report::{BalanceReport, ReportedMove};
-pub use view::{BalanceView, BrokerFuture, BrokerView, DiskView, PartitionView, ReplicaView};
+pub use view::{
+    BalanceView, BrokerFuture, BrokerView, DiskSpace, DiskView, PartitionView, ReplicaView,
+};

@@ -32,6 +32,8 @@ pub struct LoadNotes {
     pub led: BTreeMap<String, LedTopic>,
     /// For each directory, the bytes by which its write-ahead log may still grow.
     pub wal_growth_bytes: BTreeMap<String, u64>,
+    /// For each topic, a checksum of its id and of the settings that limit its size on this broker.
+    pub size_settings: BTreeMap<String, u32>,
 }
 
 /// The partitions of a topic that a broker leads.

@@ -106,12 +106,15 @@ impl PlannedNode {
         (self.weight / LIGHT_BYTES, self.count)
     }
 
-    /// The index of the broker's disk that would be least full after adding `bytes` to it.
+    /// The index of the broker's disk that would be least full after adding `bytes` to it. Disks with room come first.
     pub(crate) fn emptiest(&self, bytes: i64) -> usize {
         match self.disks.len() {
             1 => 0,
             count => {
-                let fill = |at: &usize| (self.disks[*at].peak_share(bytes), self.disks[*at].used);
+                let fill = |at: &usize| {
+                    let disk = &self.disks[*at];
+                    (!disk.has_room(bytes), disk.peak_share(bytes), disk.used)
+                };
                 (0..count).min_by_key(fill).unwrap_or(0)
             }
         }

@@ -107,13 +107,13 @@ impl fmt::Display for MoveReason {
 }
 
 /// A replica that must move and cannot, or a disk that stays full.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BalanceProblem {
     pub broker: i32,
     /// The topic and partition of the replica that cannot move. `None` if the problem is a full disk.
     pub partition: Option<(String, i32)>,
-    /// The cause, and how to fix it.
+    /// The cause, and in its last sentence how to fix it.
     pub text: String,
 }
 

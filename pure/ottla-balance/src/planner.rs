@@ -1,10 +1,14 @@
 //! The planner: runs one pass per goal, the most urgent first. No pass undoes an earlier one, or changes a partition's replication
 //! factor.
 
+use std::collections::BTreeSet;
+
 use crate::bytes::WeightBand;
 use crate::model::ClusterModel;
-use crate::moves::{BalancePlan, MoveReason, MovedPartitions, ProposedMove, RelievedDisks};
-use crate::view::BalanceView;
+use crate::moves::{
+    BalancePlan, BalanceProblem, MoveReason, MovedPartitions, ProposedMove, RelievedDisks,
+};
+use crate::view::{BalanceView, PartitionView};
 use crate::{bytes, directories, disks, leaders, replace, spread};
 
 /// The goals of a plan. It always replaces the replicas of leaving and absent brokers.
@@ -48,11 +52,8 @@ impl Default for PlanGoals {
 /// All moves that balance the cluster.
 pub fn plan(view: &BalanceView, goals: &PlanGoals) -> BalancePlan {
     let mut model = ClusterModel::new(view, &goals.relieved);
-    let mut plan = BalancePlan::default();
-    replace::replace_all(&mut model, &mut plan.hindrances);
-    if goals.relieves_disks {
-        disks::relieve_all(&mut model, &mut plan);
-    }
+    let mut plan = plan_urgent_moves(&mut model, goals);
+    name_peaks_as_cause(view, goals, &mut plan.hindrances);
     if goals.spreads {
         spread::over_racks(&mut model);
         spread::each_topic(&mut model);
@@ -65,3 +66,34 @@ pub fn plan(view: &BalanceView, goals: &PlanGoals) -> BalancePlan {
     }
     BalancePlan { moves: model.moves(), ..plan }
 }
+
+/// Runs the passes whose failure is a hindrance.
+fn plan_urgent_moves(model: &mut ClusterModel<'_>, goals: &PlanGoals) -> BalancePlan {
+    let mut plan = BalancePlan::default();
+    replace::replace_all(model, &mut plan.hindrances);
+    if goals.relieves_disks {
+        disks::relieve_all(model, &mut plan);
+    }
+    plan
+}
+
+/// Rewrites the hindrances that a plan with the present sizes would not have. The operator sees free disks in that case, and the
+/// advice to add another would mislead.
+fn name_peaks_as_cause(view: &BalanceView, goals: &PlanGoals, hindrances: &mut [BalanceProblem]) {
+    let is_below_peak = |one: &PartitionView| one.bytes() < one.peak_bytes;
+    if hindrances.is_empty() || !view.topics.values().flatten().any(is_below_peak) {
+        return;
+    }
+    let mut present = view.clone();
+    present.topics.values_mut().flatten().for_each(|one| one.peak_bytes = 0);
+    let plan = plan_urgent_moves(&mut ClusterModel::new(&present, &goals.relieved), goals);
+    let remaining = BTreeSet::from_iter(plan.hindrances);
+    for one in hindrances.iter_mut().filter(|one| !remaining.contains(one)) {
+        if let Some((cause, _fix)) = one.text.rsplit_once(". ") {
+            one.text = format!("{cause}{AT_PEAK_SIZES}");
+        }
+    }
+}
+
+const AT_PEAK_SIZES: &str = ", because partitions count with the peak sizes that the controller remembers. There is room at their \
+    present sizes. If the peaks will not return, set `ottla.balance=off`, so that `decommission` and `rebalance` plan without them";

@@ -1,6 +1,6 @@
 //! `BalanceView`: the state of the brokers, disks and partitions from which the balancer computes a plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
 
@@ -16,6 +16,9 @@ pub struct BalanceView {
     pub brokers: BTreeMap<i32, BrokerView>,
     /// The partitions of each topic, in ascending order.
     pub topics: BTreeMap<Str, Vec<PartitionView>>,
+    /// For each topic, the checksums of its id and of the settings that limit its size. There are several if the nodes have
+    /// different defaults.
+    pub size_settings: BTreeMap<Str, BTreeSet<u32>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -52,6 +55,19 @@ pub struct DiskView {
     pub reserved_bytes: i64,
     /// The directory rejects records.
     pub is_exhausted: bool,
+}
+
+/// The space of a log directory, as its broker measures it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct DiskSpace {
+    /// Size of the file system; 0 or negative if it is unknown.
+    pub total_bytes: i64,
+    /// Free bytes; 0 if the directory rejects records, and negative if they are unknown.
+    pub usable_bytes: i64,
+    /// The size of all replicas in the directory.
+    pub replica_bytes: i64,
+    /// The bytes by which the write-ahead log may still grow.
+    pub wal_growth_bytes: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -102,21 +118,19 @@ impl BalanceView {
                     }
                 }
             }
-            let is_known = dir.total_bytes > 0 && dir.usable_bytes >= 0;
-            let total_bytes = if is_known { dir.total_bytes.min(BYTES_MAX) } else { 0 };
-            let used = total_bytes.saturating_sub(dir.usable_bytes).max(0);
-            let growth =
-                load.notes.wal_growth_bytes.get(dir.log_dir.as_str()).copied().unwrap_or(0);
-            disks.push(DiskView {
-                // Reserve at most a quarter of the disk for the write-ahead log, as the broker itself does, because the configured
-                // limit of that log may be larger than the disk.
-                reserved_bytes: i64::try_from(growth).unwrap_or(i64::MAX).min(total_bytes / 4),
-                path: dir.log_dir.detach(),
-                total_bytes,
-                // This is negative on a file system that compresses data, where the replicas use less space than their sizes.
-                other_bytes: used - listed.min(BYTES_MAX),
-                is_exhausted: is_known && dir.usable_bytes == 0,
-            });
+            let growth = load.notes.wal_growth_bytes.get(dir.log_dir.as_str());
+            let space = DiskSpace {
+                total_bytes: dir.total_bytes,
+                usable_bytes: dir.usable_bytes,
+                replica_bytes: listed,
+                wal_growth_bytes: growth.copied().unwrap_or(0),
+            };
+            disks.push(DiskView::new(dir.log_dir.detach(), space));
+        }
+        for (topic, checksum) in &load.notes.size_settings {
+            if let Some((name, _)) = self.topics.get_key_value(topic.as_str()) {
+                self.size_settings.entry(name.clone()).or_default().insert(*checksum);
+            }
         }
         for (topic, index) in &load.notes.damaged {
             let partitions = self.topics.get_mut(topic.as_str());
@@ -144,6 +158,25 @@ impl BalanceView {
     }
 }
 
+impl DiskView {
+    pub(crate) fn new(path: Str, space: DiskSpace) -> DiskView {
+        let is_known = space.total_bytes > 0 && space.usable_bytes >= 0;
+        let total_bytes = if is_known { space.total_bytes.min(BYTES_MAX) } else { 0 };
+        let used = total_bytes.saturating_sub(space.usable_bytes).max(0);
+        let growth = i64::try_from(space.wal_growth_bytes).unwrap_or(i64::MAX);
+        DiskView {
+            path,
+            total_bytes,
+            // This is negative on a file system that compresses data, where the replicas use less space than their sizes.
+            other_bytes: used - space.replica_bytes.min(BYTES_MAX),
+            // Reserve at most a quarter of the disk for the write-ahead log, as the broker itself does, because the configured
+            // limit of that log may be larger than the disk.
+            reserved_bytes: growth.min(total_bytes / 4),
+            is_exhausted: space.usable_bytes == 0 && is_known,
+        }
+    }
+}
+
 impl PartitionView {
     /// A partition as the metadata has it. `replicas` includes those that are added and removed.
     pub fn new(
@@ -166,6 +199,13 @@ impl PartitionView {
     /// The size of the largest replica.
     pub fn bytes(&self) -> i64 {
         self.replicas.iter().map(|replica| replica.bytes).max().unwrap_or(0)
+    }
+
+    /// The size of the smallest replica in sync, which is the first to show that records were deleted. `None` if no broker has
+    /// reported such a replica.
+    pub(crate) fn smallest_bytes(&self) -> Option<i64> {
+        let reported = self.replicas.iter().filter(|one| one.is_in_sync && one.disk.is_some());
+        reported.map(|replica| replica.bytes).min()
     }
 
     /// The size that a replica needs room for.

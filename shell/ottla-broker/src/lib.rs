@@ -100,6 +100,8 @@ mod fetch_session;
 
 mod record_times;
 
+mod size_settings;
+
 mod drivers;
 
 mod node;

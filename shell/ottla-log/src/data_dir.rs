@@ -31,6 +31,7 @@ use crate::volume::Volume;
 use crate::write::checkpoint::{CopyState, encode_name};
 use crate::write::wal::WalEpochId;
 
+mod candidate;
 mod identity;
 mod opening;
 mod removing;
@@ -284,11 +285,6 @@ impl<E: Env> DataDir<E> {
     /// Number of logs, including copies for moves between directories.
     pub fn partitions_count(&self) -> usize {
         self.inner.registry.count()
-    }
-
-    /// Number of the topic's partitions.
-    pub(crate) fn count_of_topic(&self, topic_id: Uuid) -> usize {
-        self.inner.registry.count_of_topic(topic_id)
     }
 
     /// All partitions, except copies for moves between directories, in the order of their creation.

@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
+use ottla_balance::choose_disk;
 use ottla_env::{Disk, Env};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use parking_lot::Mutex;
@@ -378,8 +379,8 @@ impl<E: Env> DataDirs<E> {
         self.at(log.dir_index()).delete_log(log, RemovalReason::Moved)
     }
 
-    /// Creates a partition in its preferred directory, otherwise in the one with the fewest partitions of its topic, and then of
-    /// all topics. If it exists, sets its configuration.
+    /// Creates a partition in its preferred directory, otherwise in the one that [`choose_disk`] selects. If it exists, sets its
+    /// configuration.
     ///
     /// # Errors
     /// The errors of [`DataDir::create_partition`].
@@ -408,11 +409,12 @@ impl<E: Env> DataDirs<E> {
         let preferred = preferred.remove(&(id.topic.clone(), id.partition));
         let preferred =
             preferred.and_then(|directory| works().find(|dir| dir.directory_id() == directory));
-        let load = |dir: &&DataDir<E>| {
-            (dir.takes_no_records(), dir.count_of_topic(id.topic_id), dir.partitions_count())
-        };
-        let emptiest = preferred.or_else(|| works().min_by_key(load));
-        match emptiest {
+        let chosen = preferred.or_else(|| {
+            let online: Vec<&DataDir<E>> = works().collect();
+            let candidates = Vec::from_iter(online.iter().map(|dir| dir.candidate(id.topic_id)));
+            choose_disk(&candidates).map(|at| online[at])
+        });
+        match chosen {
             Some(dir) => dir.create_partition(id, config),
             None => Err(LogError::Refused {
                 code: ErrorCode::KafkaStorageError,

@@ -62,6 +62,10 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) handles: Handles<E::Disk>,
     pub(crate) freeing: Freeing<E::Disk>,
     pacer: Mutex<Pacer>,
+    /// The free and the total bytes of the disk, as the flusher last measured them.
+    pub(crate) measured_space: Mutex<Option<(u64, u64)>>,
+    /// The size of all logs, and the time at which it was summed up.
+    pub(crate) summed_size: Mutex<Option<(MonoTime, u64)>>,
     /// Numbers of partitions that must be flushed, in the order of their first new batch.
     pub(crate) dirty: Mutex<Vec<u64>>,
     pub(crate) deleted_folders: Mutex<Vec<DeletedFolder>>,
@@ -98,6 +102,8 @@ impl<E: Env> Volume<E> {
             handles: Handles::new(env.disk().clone(), options.handles_max),
             freeing: Freeing::new(env.disk().clone(), options.handles_max),
             pacer: Mutex::default(),
+            measured_space: Mutex::default(),
+            summed_size: Mutex::default(),
             env,
             options,
             directory_id,

@@ -219,3 +219,79 @@ fn a_plan_with_the_balancers_history_is_the_balancers_plan() {
     BalanceHistory::among(&[line.round().history.field()]).unwrap().apply(&mut view);
     assert_eq!(plan(&view, &PlanGoals::default()).moves, []);
 }
+
+/// One partition of 900 MiB on two brokers, which the balancer has watched for an hour.
+fn watched_partition() -> Timeline {
+    let mut view = cluster(&[0; 2]);
+    add(&mut view, "t", &[0, 1], 900 * MIB);
+    view.size_settings.insert("t".into(), [1].into());
+    let mut line = Timeline::new(view);
+    line.pass(60);
+    line
+}
+
+impl Timeline {
+    fn resize(&mut self, sizes: [i64; 2]) {
+        let replicas = &mut self.view.topics.get_mut("t").unwrap()[0].replicas;
+        replicas.iter_mut().zip(sizes).for_each(|(one, size)| one.bytes = size * MIB);
+    }
+
+    /// The room in MiB that a command with this history plans for the partition.
+    fn room(&self, history: &BalanceHistory) -> i64 {
+        let mut view = self.view.clone();
+        BalanceHistory::among(&[history.field()]).unwrap().apply(&mut view);
+        view.topics["t"][0].room_bytes() / MIB
+    }
+
+    /// Runs a round with each pair of replica sizes, and returns the room after each.
+    fn rooms(&mut self, sizes: &[[i64; 2]]) -> Vec<i64> {
+        let room = |sizes: &[i64; 2]| {
+            self.resize(*sizes);
+            let history = self.round().history;
+            self.room(&history)
+        };
+        sizes.iter().map(room).collect()
+    }
+}
+
+/// Goal: neither the sizes before a change nor those until the deletion has finished stay as the peak, but later ones do.
+#[test]
+fn a_peak_ends_with_the_settings_that_allowed_it() {
+    let sizes = [[900; 2], [910; 2], [500, 910], [510; 2], [50; 2], [90; 2], [60; 2]];
+    assert_eq!(watched_partition().rooms(&sizes), [900, 910, 910, 910, 910, 910, 910]);
+    // In the second case, only one of the nodes has a new default.
+    for settings in [vec![2], vec![1, 2]] {
+        let mut line = watched_partition();
+        line.view.size_settings.insert("t".into(), settings.into_iter().collect());
+        assert_eq!(line.rooms(&sizes), [900, 910, 910, 510, 50, 90, 90]);
+    }
+}
+
+#[test]
+fn a_command_ends_a_peak_before_the_controllers_next_round() {
+    let mut line = watched_partition();
+    let before_the_change = line.round().history;
+    line.view.size_settings.insert("t".into(), [2].into());
+    let before_the_deletion = line.round().history;
+    line.resize([50; 2]);
+    assert_eq!([line.room(&before_the_change), line.room(&before_the_deletion)], [50, 50]);
+}
+
+#[test]
+fn a_new_controller_forgets_a_size_whose_deletion_was_due() {
+    let mut line = watched_partition();
+    line.balancer = Balancer::default();
+    assert_eq!(line.rooms(&[[900; 2], [900; 2], [50; 2]]), [900, 900, 50]);
+}
+
+#[test]
+fn a_partition_that_no_broker_reports_has_not_shrunk() {
+    let mut line = watched_partition();
+    line.view.size_settings.insert("t".into(), [2].into());
+    let reported = line.view.clone();
+    line.round();
+    line.view.topics.insert("t".into(), vec![PartitionView::new(0, &[0, 1], &[0, 1], &[], &[])]);
+    line.round();
+    line.view = reported;
+    assert_eq!(line.rooms(&[[900; 2], [50; 2]]), [900, 50]);
+}

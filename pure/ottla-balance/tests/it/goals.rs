@@ -25,7 +25,9 @@ fn a_new_broker_gets_a_part_of_each_topic() {
         assert_eq!(copies(&moves), 12 * factor);
         assert!(is_each_topic_even(&view));
         assert!(moves.iter().all(|one| one.copies() == 0 || one.reason == MoveReason::Topic));
-        assert_eq!(leaders(&view), [12; 4]);
+        for topic in view.topics.values() {
+            assert_eq!(sums(&view, topic, |_, at| i64::from(at == 0)), [3; 4], "factor {factor}");
+        }
     }
 }
 
@@ -79,6 +81,34 @@ fn leadership_moves_along_a_chain() {
     }
     assert_eq!(copies(&settle(&mut view, usize::MAX)), 0);
     assert_eq!(leaders(&view), [2, 2, 2]);
+}
+
+#[test]
+fn the_leaders_of_each_topic_are_spread_although_the_totals_are_even() {
+    let mut view = cluster(&[0; 3]);
+    for (leader, topic) in (0..).zip(["a", "b", "c"]) {
+        for _ in 0..4 {
+            add(&mut view, topic, &[leader, (leader + 1) % 3, (leader + 2) % 3], 0);
+        }
+    }
+    assert_eq!(copies(&settle(&mut view, usize::MAX)), 0);
+    assert_eq!(leaders(&view), [4; 3]);
+    for topic in view.topics.values() {
+        assert_eq!(range(&sums(&view, topic, |_, at| i64::from(at == 0))), 1);
+    }
+}
+
+#[test]
+fn even_traffic_matters_more_than_the_even_leaders_of_a_topic() {
+    let mut view = cluster(&[0; 2]);
+    add(&mut view, "a", &[0, 1], 0).traffic = 3_000_000;
+    for _ in 0..3 {
+        add(&mut view, "a", &[1, 0], 0).traffic = 1_000_000;
+    }
+    for _ in 0..2 {
+        add(&mut view, "b", &[0, 1], 0);
+    }
+    assert_eq!(plan(&view, &PlanGoals::default()).moves, []);
 }
 
 #[test]
@@ -260,6 +290,7 @@ fn a_report_gives_sizes_disks_damage_and_traffic() {
         damaged: vec![("t".into(), 0)],
         led: BTreeMap::from([("t".into(), LedTopic { bytes, ends: (0..).zip(ends).collect() })]),
         wal_growth_bytes: BTreeMap::from([("/a".into(), 7)]),
+        size_settings: BTreeMap::from([("t".into(), 5), ("deleted".into(), 6)]),
     };
     let mut answer = DescribeLogDirsResponse {
         results: vec![dir("/a", false), dir("/b", true)],
@@ -278,6 +309,7 @@ fn a_report_gives_sizes_disks_damage_and_traffic() {
     assert_eq!(view.brokers[&0].disks[0].other_bytes, 10);
     assert_eq!(view.brokers[&0].disks[0].reserved_bytes, 7);
     assert_eq!(view.topics["t"].iter().map(|one| one.traffic).collect::<Vec<_>>(), [300, 100]);
+    assert_eq!(view.size_settings, BTreeMap::from([("t".into(), [5].into())]));
     answer.error_code = 31;
     assert_eq!(BrokerLoad::of(answer).unwrap_err(), "CLUSTER_AUTHORIZATION_FAILED");
 }
@@ -354,4 +386,30 @@ fn a_slow_broker_gets_only_replicas_that_have_no_other_place() {
     assert_eq!(copies(&settle(&mut view, usize::MAX)), 0);
     broker(&mut view, 1).future = BrokerFuture::Leaves;
     assert_eq!(copies(&settle(&mut view, usize::MAX)), 6);
+}
+
+#[test]
+fn a_move_takes_the_disk_with_room_although_another_is_less_full() {
+    let mut view = cluster(&[0; 2]);
+    add(&mut view, "t", &[0], MIB);
+    broker(&mut view, 0).future = BrokerFuture::Leaves;
+    set_disks(&mut view, 1, &[1_000, 1_000]);
+    broker(&mut view, 1).disks[0].is_exhausted = true;
+    assert_eq!(settle(&mut view, 1)[0].directories, [(1, "/d1".into())]);
+}
+
+#[test]
+fn a_refusal_names_the_peaks_only_if_they_are_its_cause() {
+    for (bytes, names_peaks) in [(100 * MIB, true), (850 * MIB, false)] {
+        let mut view = cluster(&[0; 2]);
+        add(&mut view, "t", &[0], bytes).peak_bytes = 900 * MIB;
+        broker(&mut view, 0).future = BrokerFuture::Leaves;
+        set_disks(&mut view, 1, &[1_000]);
+        let text = plan(&view, &PlanGoals::default()).hindrances.remove(0).text;
+        assert!(text.starts_with("no other broker has room for it"), "{text}");
+        assert_eq!(
+            (text.contains("peak"), text.contains("Add a node")),
+            (names_peaks, !names_peaks)
+        );
+    }
 }

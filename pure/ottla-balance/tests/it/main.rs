@@ -6,4 +6,5 @@ mod balancer;
 mod exhaustive;
 mod goals;
 mod large;
+mod new_replicas;
 mod world;

@@ -1,9 +1,10 @@
 //! Tests of a node with several data directories: placing partitions, conflicts between directories, and clean or unclean restarts.
 
 use std::path::Path;
+use std::time::Duration;
 
 use ottla_env::sim::{Sim, SimEnv};
-use ottla_env::{Disk, Env};
+use ottla_env::{Disk, Env, File, OpenOptions};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Str, Uuid};
 
@@ -71,6 +72,27 @@ fn partitions_are_spread_and_stay_in_their_directories() {
         let again = open(&env, &["/a", "/c", "/b"], false);
         assert_eq!(ids(&again), before);
         again.close().await;
+    });
+}
+
+/// Goal: a directory without room gets no new partition. Method: the simulated directories share one disk, which is 60 % full, and
+/// the first may use another quarter of it for its write-ahead log.
+#[test]
+fn new_partitions_avoid_a_directory_without_room() {
+    let sim = Sim::new(1);
+    let env = sim.node("n");
+    sim.block_on(async {
+        let large =
+            DataDirOptions { wal_cap_bytes: 1 << 30, is_wal_cap_fixed: true, ..options("/a") };
+        let both = [large, options("/b")].map(|one| DataDirOptions { reserve_bytes: 4096, ..one });
+        let dirs = DataDirs::open(&env, both.into(), false).unwrap();
+        let filler = env.disk().open(Path::new("/filler"), &OpenOptions::read_write_create());
+        filler.unwrap().allocate(30 << 20).unwrap();
+        env.disk().set_capacity(50 << 20);
+        env.sleep(Duration::from_secs(2)).await;
+        assert!(dirs.iter().all(|dir| !dir.takes_no_records()));
+        assert_eq!([0, 1, 2, 3].map(|index| create(&dirs, index)), [1; 4]);
+        dirs.close().await;
     });
 }
 

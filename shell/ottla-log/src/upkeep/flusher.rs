@@ -550,6 +550,7 @@ impl<E: Env> Flusher<E> {
         if self.volume.freeing.note_room(room.unwrap_or(0)) {
             room = self.space.measure(disk, needs);
         }
+        *self.volume.measured_space.lock() = self.space.measured;
         wal.set_free_bytes(room.unwrap_or(0));
         if room.is_none() {
             let path = self.volume.path().display();

@@ -31,6 +31,8 @@ pub(crate) struct Space {
     wal_cap_bytes: u64,
     has_reserve: bool,
     is_short: bool,
+    /// The free and the total bytes of the disk at the last measurement. `None` if the disk does not report them.
+    pub(crate) measured: Option<(u64, u64)>,
 }
 
 /// Disk space that the directory still needs for data that it has accepted.
@@ -75,14 +77,16 @@ impl Space {
             reserve_bytes: options.reserve_bytes,
             wal_cap_bytes: options.wal_cap_bytes,
             is_short: false,
+            measured: None,
         }
     }
 
     /// Measures the free space, and creates the reserve if there is enough. Returns how many bytes clients may append,
     /// or `None` if they may append nothing.
     pub(crate) fn measure<D: Disk>(&mut self, disk: &D, needs: Needs) -> Option<u64> {
+        self.measured = disk.space(&self.root).ok();
         // If the disk does not report its free space, clients may append until a write fails.
-        let Ok((free, total)) = disk.space(&self.root) else { return Some(u64::MAX) };
+        let Some((free, total)) = self.measured else { return Some(u64::MAX) };
         let own = needs.bytes(self.wal_cap_bytes, total);
         if !self.has_reserve && free > own + 2 * self.reserve_bytes {
             self.has_reserve = create_reserve(disk, &self.reserve, self.reserve_bytes);

@@ -1,11 +1,13 @@
 //! Builds the input of the balancer's planner from the metadata and from the brokers' load reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::{BalanceView, BrokerFuture, BrokerLoad, BrokerView, PartitionView};
 use ottla_config::BrokerConfig;
 use ottla_metadata::image::{MetadataImage, TopicImage};
 use ottla_protocol::private_fields::SlowBroker;
+
+use crate::size_settings::SizeSettings;
 
 /// A partition of up to this size is copied so fast that its producers only retry for a moment.
 const BRIEF_COPY_BYTES: i64 = 64 << 20;
@@ -25,7 +27,19 @@ pub(super) fn of(
         (broker.id, BrokerView { rack, is_up, is_slow, future, disks: Vec::new() })
     });
     let topics = image.topics.iter().map(|topic| (topic.name.clone(), partitions(topic)));
-    let mut view = BalanceView { brokers: brokers.collect(), topics: topics.collect() };
+    // The controller adds its own checksums, because brokers of Apache Kafka and of older releases report none.
+    let settings = SizeSettings::of(config);
+    let checksums = image.topics.iter().map(|topic| {
+        (
+            topic.name.clone(),
+            BTreeSet::from([settings.checksum(topic.id, image.configs.topic(&topic.name))]),
+        )
+    });
+    let mut view = BalanceView {
+        brokers: brokers.collect(),
+        topics: topics.collect(),
+        size_settings: checksums.collect(),
+    };
     loads.iter().for_each(|(id, load)| view.add_load(*id, load));
     for (name, partitions) in &mut view.topics {
         let own = image.configs.topic(name).get("min.insync.replicas");

@@ -9,6 +9,7 @@ use ottla_env::Env;
 use ottla_replica_manager::HostedTopic;
 
 use crate::node::Node;
+use crate::size_settings::SizeSettings;
 
 pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNotes {
     let dirs = &node.data_dirs;
@@ -24,10 +25,16 @@ pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNo
         (!ends.is_empty()).then(|| (topic.name.to_string(), LedTopic { bytes, ends }))
     });
     let growth = dirs.iter().map(|dir| (dir.path().display().to_string(), dir.wal_growth_bytes()));
+    let image = node.metadata.image();
+    let settings = SizeSettings::of(&node.config.get());
+    let checksums = here.iter().map(|topic| {
+        (topic.name.to_string(), settings.checksum(topic.id, image.configs.topic(&topic.name)))
+    });
     LoadNotes {
         clock_ms: node.env.now().as_millis(),
         damaged,
         led: led.collect(),
         wal_growth_bytes: growth.collect(),
+        size_settings: checksums.collect(),
     }
 }
