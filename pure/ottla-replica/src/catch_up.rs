@@ -1,12 +1,16 @@
-//! Slows producers down while a follower outside the ISR would otherwise not catch up.
+//! Slows producers down while a follower that left the ISR after a stall would otherwise not catch up.
 //!
-//! Producers with acks=all wait for the slowest member of the ISR. Once that member has left the ISR, the producers speed up, and
-//! the follower can never catch up with them. A single pause would then cost the partition an in-sync replica for as long as the
-//! load lasts. So the leader lets the high watermark rise more slowly than the follower advances, until the follower has reached
-//! it.
+//! Producers with acks=all wait for the slowest member of the ISR. Once that member has been removed early, the producers speed up,
+//! and the follower can never catch up with them. A single pause would then cost the partition an in-sync replica for as long as
+//! the load lasts. So the leader lets the high watermark rise more slowly than the follower advances, until the follower has
+//! reached it.
 //!
-//! This only delays commits, so it cannot lose a record. The slowdown ends when the follower stalls, or when producers do not slow
-//! down and their records would wait for too long.
+//! Producers are slowed only while Kafka would still have the follower in the ISR, and would make them wait for all of its backlog
+//! (see `FollowerProgress::time_in_sync_left_ms`). Without that bound, each restart or replaced disk would slow them for as long as
+//! the copy takes.
+//!
+//! This only delays commits, so it cannot lose a record. The slowdown also ends when the follower stalls, or when producers do not
+//! slow down and their records would wait for too long.
 
 /// The follower's rate is measured over at least this time.
 const WINDOW_MS: i64 = 1_000;
@@ -16,14 +20,13 @@ const GOAL_MS: i64 = 10_000;
 /// may write at the remaining rate.
 const SHARE_MIN: i64 = 125;
 const SHARE_MAX: i64 = 750;
-/// A backlog that takes longer than this to copy gets only [`SHARE_MIN`], because a larger share would slow producers down too much
-/// for too long.
-const LARGE_BACKLOG_MS: i64 = 60_000;
+/// The share rises up to this value if the follower would otherwise not return in the time that is left. If even this share is too
+/// small, producers are not slowed, because their wait would gain nothing.
+const SHARE_URGENT_MAX: i64 = 950;
 /// Producers do not wait for a follower whose fetches are further apart than this.
 const FETCH_INTERVAL_MAX_MS: i64 = 5_000;
-/// If a record waits this long for its commit, the leader stops slowing producers down for [`GIVE_UP_MS`].
+/// If a record waits this long for its commit, the leader stops slowing producers down.
 const COMMIT_DELAY_MAX_MS: i64 = 10_000;
-const GIVE_UP_MS: i64 = 300_000;
 
 /// Tracks how fast one follower outside the ISR catches up, and limits commits if it is too slow.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,13 +38,15 @@ pub(crate) struct CatchUp {
     fetch_interval_ms: i64,
     window: Option<RateWindow>,
     limit: Option<CommitLimit>,
-    given_up_until_ms: Option<i64>,
+    /// A record has waited for [`COMMIT_DELAY_MAX_MS`] since the follower last kept up.
+    has_given_up: bool,
 }
 
 /// The state of the partition at one slow-replica check, which the leader runs periodically.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CatchUpCheck {
-    pub(crate) now_ms: i64,
+    /// The time for which Kafka would still keep the follower in the ISR.
+    pub(crate) time_left_ms: i64,
     /// The scheduled interval since the last check, not the measured one.
     pub(crate) elapsed_ms: i64,
     /// `ottla.replica.delay.max.ms`
@@ -92,6 +97,7 @@ impl CatchUp {
         let before = self.seen_end.replace(check.follower_end).unwrap_or(check.follower_end);
         let advance = check.follower_end - before;
         self.idle_ms += check.elapsed_ms;
+        self.has_given_up &= !check.keeps_up;
         if let Some(window) = &mut self.window {
             window.elapsed_ms += check.elapsed_ms;
             window.was_awaited |= check.is_awaited;
@@ -111,7 +117,7 @@ impl CatchUp {
         limit.release(check);
         if limit.oldest_wait_ms >= COMMIT_DELAY_MAX_MS {
             self.limit = None;
-            self.given_up_until_ms = Some(check.now_ms.saturating_add(GIVE_UP_MS));
+            self.has_given_up = true;
         }
     }
 
@@ -126,21 +132,19 @@ impl CatchUp {
         let next = RateWindow { follower_end, backlog, elapsed_ms: 0, was_awaited: false };
         let Some(window) = self.window.replace(next) else { return };
         let advance = follower_end - window.follower_end;
-        let has_given_up = self.given_up_until_ms.is_some_and(|until| check.now_ms < until);
         let is_too_slow = self.fetch_interval_ms >= FETCH_INTERVAL_MAX_MS;
         let is_behind = backlog > 0 && !check.keeps_up;
-        if advance <= 0 || !is_behind || !window.was_awaited || has_given_up || is_too_slow {
+        if advance <= 0 || !is_behind || !window.was_awaited || self.has_given_up || is_too_slow {
             return;
         }
         let copy_ms = backlog.saturating_mul(window.elapsed_ms) / advance;
-        let share = match copy_ms > LARGE_BACKLOG_MS {
-            true => SHARE_MIN,
-            false => (copy_ms * 1000 / GOAL_MS).clamp(SHARE_MIN, SHARE_MAX),
-        };
+        let share_within = |time_ms: i64| copy_ms.saturating_mul(1000) / time_ms.max(1);
+        let usual_share = share_within(GOAL_MS).clamp(SHARE_MIN, SHARE_MAX);
+        let share = usual_share.max(share_within(check.time_left_ms - WINDOW_MS));
         let present_share = (window.backlog - backlog).saturating_mul(1000) / advance;
         match &mut self.limit {
-            Some(limit) => limit.share = limit.share.max(share),
-            None if present_share < share => {
+            Some(limit) => limit.share = limit.share.max(share).min(SHARE_URGENT_MAX),
+            None if present_share < share && share <= SHARE_URGENT_MAX => {
                 self.limit = Some(CommitLimit::new(check.replicated_end, share));
             }
             None => {}

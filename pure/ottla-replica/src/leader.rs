@@ -202,6 +202,11 @@ impl Leader {
         self.high_watermark
     }
 
+    /// End of the records that all in-sync replicas have. It is above the high watermark while too few replicas are in sync.
+    pub fn replicated_end(&self) -> i64 {
+        self.replicated_end
+    }
+
     /// Whether the high watermark has reached the start of this epoch. Before that it may be lower than the previous
     /// leader's, and consumers would see it fall.
     pub fn knows_committed_end(&self) -> bool {
@@ -259,6 +264,11 @@ impl Leader {
         counted.map(|follower| follower.deleted_to).chain([own]).min().unwrap_or(own)
     }
 
+    /// The followers outside the ISR for which producers are being slowed, so that these followers can catch up.
+    pub fn slowed_for(&self) -> impl Iterator<Item = i32> {
+        self.followers.iter().filter(|one| one.commit_limit().is_some()).map(|one| one.id)
+    }
+
     /// Raises the high watermark to the lowest durable offset of the leader, the maximal ISR and the followers that are about to
     /// join. A follower that is catching up may limit it further.
     fn commit(&mut self, now_ms: i64, out: &mut Vec<LeaderAction>) {
@@ -283,9 +293,10 @@ impl Leader {
     /// never catch up with a busy leader.
     ///
     /// Kafka waits for any follower that was caught up within `replica.lag.time.max.ms`, which blocks producers until the follower
-    /// has copied its backlog. Ottla waits that long only if the ISR is too small without the follower.
+    /// has copied its backlog. Ottla waits that long only if the ISR is too small without the follower, and never for the backlog of
+    /// a restart.
     fn is_joining(&self, follower: &FollowerProgress, now_ms: i64) -> bool {
-        let was_caught_up = |within_ms| follower.is_caught_up(self.log_end, now_ms, within_ms);
+        let was_caught_up = |within_ms| follower.is_close(self.log_end, now_ms, within_ms);
         if !follower.is_eligible || follower.end == UNKNOWN {
             return false;
         }
@@ -314,6 +325,9 @@ impl Leader {
         for follower in &mut self.followers {
             let broker = active.iter().find(|member| member.id == follower.id);
             follower.is_inactive = broker.is_none();
+            if follower.is_inactive {
+                follower.interrupt();
+            }
             follower.is_eligible = !follower.is_removed
                 && broker.is_some_and(|broker| {
                     is_current_epoch(follower.broker_epoch, broker.broker_epoch)

@@ -33,6 +33,8 @@ pub(crate) struct FollowerProgress {
     pub(crate) gapless_from: i64,
     /// The last time at which the follower had all of the leader's records.
     pub(crate) caught_up_ms: i64,
+    /// Since `caught_up_ms`, the follower's broker has restarted or was fenced, or the replica has lost records.
+    is_interrupted: bool,
     /// Whether the follower's broker, with this broker epoch, may be in an ISR.
     pub(crate) is_eligible: bool,
     /// The follower's log has no record that the leader has deleted, and does not start after its fetch offset. Joining the ISR
@@ -75,6 +77,7 @@ impl FollowerProgress {
             gapless_from: UNKNOWN,
             deleted_to: UNKNOWN,
             caught_up_ms: if in_isr { now_ms } else { i64::MIN / 2 },
+            is_interrupted: false,
             is_eligible: in_isr,
             has_valid_start: true,
             is_removed: false,
@@ -95,15 +98,33 @@ impl FollowerProgress {
     /// Stores a fetch at offset `end`, when the leader's log ended at `leader_end`. If the follower has reached the
     /// leader's log end of its previous fetch, it was caught up at that time.
     pub(crate) fn note(&mut self, end: i64, gapless_from: i64, leader_end: i64, now_ms: i64) {
+        if end < self.end {
+            self.interrupt();
+        }
         if end >= leader_end {
             self.caught_up_ms = self.caught_up_ms.max(now_ms);
         } else if end >= self.leader_end_at_fetch {
             self.caught_up_ms = self.caught_up_ms.max(self.fetched_ms);
         }
         self.keeps_up = end >= leader_end.min(self.leader_end_at_fetch);
+        self.is_interrupted &= !self.keeps_up;
         self.is_late &= end == self.end;
         (self.end, self.gapless_from) = (end, gapless_from);
         (self.leader_end_at_fetch, self.fetched_ms) = (leader_end, now_ms);
+    }
+
+    /// Notes that the follower's broker has restarted or was fenced, or that the replica has lost records.
+    pub(crate) fn interrupt(&mut self) {
+        self.is_interrupted = true;
+        self.leader_end_at_fetch = i64::MAX;
+        self.catch_up = None;
+    }
+
+    /// The time for which Kafka would still keep this follower in the ISR, if it would. No producer waits for a follower outside
+    /// the ISR beyond that time. So a restarted, new or rebuilt replica delays nobody until it has caught up by itself.
+    pub(crate) fn time_in_sync_left_ms(&self, now_ms: i64, lag_max_ms: i64) -> Option<i64> {
+        let left_ms = lag_max_ms.saturating_sub(now_ms.saturating_sub(self.caught_up_ms));
+        (!self.is_interrupted && left_ms >= 0).then_some(left_ms)
     }
 
     /// The offset up to which records may be committed while producers are slowed for this follower.
@@ -119,6 +140,11 @@ impl FollowerProgress {
             behind_ms: now_ms.saturating_sub(self.caught_up_ms),
             is_late: self.is_late,
         }
+    }
+
+    /// Whether it has all records, or had them at most `within_ms` ago and was not interrupted since.
+    pub(crate) fn is_close(&self, leader_end: i64, now_ms: i64, within_ms: i64) -> bool {
+        self.end == leader_end || self.time_in_sync_left_ms(now_ms, within_ms).is_some()
     }
 
     /// Whether it has all records, or had them at most `lag_max_ms` ago.

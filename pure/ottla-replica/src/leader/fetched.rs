@@ -4,6 +4,7 @@
 use ottla_plant::{Plant, planted};
 
 use super::{Leader, LeaderAction};
+use crate::progress::NO_BROKER_EPOCH;
 
 /// A follower's fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +83,9 @@ impl Leader {
         }
         let found = self.followers.iter_mut().find(|follower| follower.id == fetch.replica);
         let follower = found.expect("`judge` found the replica");
+        if ![NO_BROKER_EPOCH, fetch.broker_epoch].contains(&follower.broker_epoch) {
+            follower.interrupt();
+        }
         follower.broker_epoch = fetch.broker_epoch;
         (follower.is_eligible, follower.is_removed) =
             (fetch.is_eligible && !follower.is_inactive, false);

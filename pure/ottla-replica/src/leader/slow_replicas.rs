@@ -169,12 +169,14 @@ impl Leader {
         for follower in &mut self.followers {
             let is_outside = !self.isr.maximal_contains(follower.id);
             let is_fetching = follower.is_eligible && follower.end != UNKNOWN;
-            if !is_outside || !is_fetching || check.is_lag_expected {
+            let may_slow = is_outside && is_fetching && !check.is_lag_expected;
+            let time_left_ms = follower.time_in_sync_left_ms(now_ms, self.settings.lag_max_ms);
+            let (true, Some(time_left_ms)) = (may_slow, time_left_ms) else {
                 follower.catch_up = None;
                 continue;
-            }
+            };
             follower.catch_up.get_or_insert_default().check(&CatchUpCheck {
-                now_ms,
+                time_left_ms,
                 elapsed_ms: check.pause_ms.into(),
                 delay_max_ms: check.limit_ms.into(),
                 follower_end: follower.end,

@@ -17,6 +17,7 @@ struct Writer {
     batch: i64,
     began_ms: i64,
     got: i64,
+    broker_epoch: i64,
 }
 
 struct Partition {
@@ -38,6 +39,8 @@ struct Partition {
     /// The follower that reports a slow disk.
     slow_disk: Option<i32>,
     is_lag_expected: bool,
+    /// The times of the checks after which producers were slowed.
+    slowed_ms: Vec<i64>,
 }
 
 impl Partition {
@@ -70,6 +73,7 @@ impl Partition {
             brokers: SlowBrokers::default(),
             slow_disk: None,
             is_lag_expected: false,
+            slowed_ms: Vec::new(),
         };
         partition.run(1000);
         partition
@@ -118,6 +122,7 @@ impl Partition {
         }
         let speeds = self.brokers.speeds(self.now_ms, self.limit_ms);
         self.handle(LeaderEvent::SlowReplicaCheck(SlowReplicaCheck { speeds: &speeds, ..check }));
+        self.slowed_ms.extend(self.leader.slowed_for().map(|_| self.now_ms));
     }
 
     /// Follower 3 stores `batch` records in `write_ms`, and producers wait once `in_flight_max` records are uncommitted.
@@ -141,7 +146,7 @@ impl Partition {
             1 => LeaderEvent::Durable { durable_end: offset, log_end },
             replica => LeaderEvent::Fetched(FollowerFetch {
                 replica,
-                broker_epoch: -1,
+                broker_epoch: self.writers[at].broker_epoch,
                 is_eligible: true,
                 offset,
                 log_start: 0,
@@ -227,6 +232,59 @@ fn the_slowest_follower_returns_after_a_pause_under_full_load() {
             assert_eq!(partition.sets(), [&[1, 2][..], &[1, 2, 3]], "{batch} in {write_ms} ms");
             assert!(partition.longest_ms < 1200, "{batch}: {}", partition.longest_ms);
         }
+    }
+}
+
+/// Goal: a replica that Kafka would have removed from the ISR too delays no producer, however short its absence was.
+#[test]
+fn a_restarted_fenced_or_rebuilt_replica_slows_nobody() {
+    type Interruption = fn(&mut Partition);
+    let interruptions: [(&str, Interruption); 3] = [
+        ("restarted", |partition| partition.writers[1].broker_epoch += 1),
+        ("rebuilt", |partition| partition.writers[1].got = 0),
+        ("fenced", |partition| {
+            let all = Vec::from_iter(partition.replicas.iter().copied().map(IsrMember::bare));
+            partition.handle(LeaderEvent::Brokers(&[all[0], IsrMember::bare(3)]));
+            partition.handle(LeaderEvent::Brokers(&all));
+        }),
+    ];
+    for (name, interrupt) in interruptions {
+        // With two replicas the ISR lacks a majority while the follower is outside.
+        for (count, away_ms) in [(3, 5_000), (3, 40_000), (2, 5_000)] {
+            let mut partition = Partition::new(count, 1);
+            let others = Vec::from_iter((1..=count).filter(|id| *id != 2));
+            partition.writes_take(2, FROZEN).store(&others);
+            interrupt(partition.run(away_ms));
+            // The producer uses 45 % of the follower's link.
+            partition.writers[1].batch = 111;
+            partition.writes_take(2, 50).run(60_000);
+            assert_eq!(partition.leader.isr().committed().len(), count as usize, "{name}");
+            assert_eq!(partition.slowed_ms, [], "{name} {count} {away_ms}");
+            assert!(partition.longest_ms < 200, "{name} {count}: {}", partition.longest_ms);
+        }
+    }
+}
+
+#[test]
+fn a_new_replica_slows_nobody() {
+    let mut partition = Partition { in_flight_max: 50, ..Partition::new(2, 1) };
+    partition.run(20_000).replicas.push(3);
+    partition.writers.push(Writer { write_ms: 10, batch: 5, ..Writer::default() });
+    partition.store(&[1, 2]);
+    assert_eq!(partition.run(20_000).slowed_ms, []);
+}
+
+/// Goal: producers are slowed only within `replica.lag.time.max.ms` of the stall's beginning, and only if that brings the follower
+/// back.
+#[test]
+fn producers_are_slowed_no_longer_than_kafka_would_have_kept_the_follower() {
+    for (pause_ms, returns) in [(1_000, true), (8_000, true), (15_000, false), (35_000, false)] {
+        let mut partition = Partition::with_bottleneck(50, 100, 50);
+        let stall_began_ms = partition.run(5000).now_ms;
+        partition.writes_take(3, FROZEN).run(pause_ms).writes_take(3, 100).run(60_000);
+        assert_eq!(partition.leader.isr().committed().contains(&3), returns, "{pause_ms}");
+        assert_eq!(!partition.slowed_ms.is_empty(), returns, "{pause_ms}");
+        assert!(partition.slowed_ms.last() <= Some(&(stall_began_ms + 30_000)), "{pause_ms}");
     }
 }
 
