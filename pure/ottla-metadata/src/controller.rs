@@ -37,7 +37,6 @@ mod create_topic;
 mod elect_leaders;
 mod entropy;
 mod fencing;
-mod full_stop;
 mod heartbeat;
 mod internal_topics;
 mod later_logs;

@@ -65,6 +65,19 @@ pub struct MetadataImage {
 }
 
 impl MetadataImage {
+    /// Whether so many of the quorum's `voters` have been shut down cleanly that the others are no majority.
+    ///
+    /// Only a broker's shutdown is recorded, so a voter counts only if its process is a broker too. A quorum of fewer than three
+    /// voters never counts as shut down, because it loses its majority in every rolling restart.
+    pub fn is_quorum_shut_down(&self, voters: &[i32]) -> bool {
+        let is_shut_down = |id: &&i32| {
+            self.brokers.get(**id).zip(self.controllers.get(**id)).is_some_and(|(broker, voter)| {
+                broker.in_controlled_shutdown && broker.incarnation_id == voter.incarnation_id
+            })
+        };
+        voters.len() >= 3 && 2 * voters.iter().filter(is_shut_down).count() >= voters.len()
+    }
+
     /// Applies one record. Records that begin or end a transaction change nothing here; the caller handles
     /// them.
     pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {

@@ -11,7 +11,9 @@ use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, ReplicaSelector
 use ottla_env::store::Store;
 use ottla_env::{Disk, Env};
 use ottla_protocol::findings::NodeFinding;
-use ottla_replica_manager::{NodeTier, TierDriver, TierOwnership, start_cleaner, start_repairs};
+use ottla_replica_manager::{
+    NodeTier, ReplicaShutdown, TierDriver, TierOwnership, start_cleaner, start_repairs,
+};
 use ottla_validation::SchemaJudge;
 
 use crate::callers::CallerGateway;
@@ -274,7 +276,11 @@ impl<E: Env> Broker<E> {
         }
         // The audit topic can be written only while this node still serves.
         self.finish_audit().await;
+        let registry = &self.node.partitions;
+        let replicas = ReplicaShutdown { env: &env, registry, cluster: &*self.node.cluster };
+        replicas.before_leaving().await;
         let has_left = self.node.lifecycle.leave(LEAVE_MAX).await;
+        replicas.after_leaving().await;
         let drain_max = if has_left { DRAIN_MAX } else { DRAIN_ALONE_MAX };
         self.phase.send_replace(NodePhase::Draining);
         self.node.coordinators.groups.stop().await;

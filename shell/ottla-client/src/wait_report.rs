@@ -27,6 +27,18 @@ pub enum WaitCause {
     Socket,
     /// The consumer has received its response and more records are available, but it has not fetched again.
     Consumer,
+    /// The leader slows producers so that the follower with this id can catch up.
+    CatchUp(i32),
+}
+
+impl WaitCause {
+    /// The follower for which the request waits.
+    pub fn follower(self) -> Option<i32> {
+        match self {
+            WaitCause::Replica(id) | WaitCause::CatchUp(id) => Some(id),
+            _ => None,
+        }
+    }
 }
 
 /// The counters of one broker at one moment. They only grow.
@@ -46,16 +58,16 @@ impl WaitSide {
 }
 
 /// The causes in the order of their wire codes. A later release may append new ones.
-fn causes(node: i32) -> [WaitCause; 7] {
-    use WaitCause::{Consumer, Disk, Memory, Processor, Quota, Replica, Socket};
-    [Processor, Quota, Memory, Disk, Replica(node), Socket, Consumer]
+fn causes(node: i32) -> [WaitCause; 8] {
+    use WaitCause::{CatchUp, Consumer, Disk, Memory, Processor, Quota, Replica, Socket};
+    [Processor, Quota, Memory, Disk, Replica(node), Socket, Consumer, CatchUp(node)]
 }
 
 impl WaitReport {
     /// The tagged field of the response.
     pub fn field(&self) -> RawTaggedField {
         let waits = self.waits.iter().filter_map(|(&(side, cause), &micros)| {
-            let node = if let WaitCause::Replica(id) = cause { id } else { -1 };
+            let node = cause.follower().unwrap_or(-1);
             let cause = causes(node).iter().position(|one| *one == cause)? as i8;
             Some(WaitCount { side: side as i8, cause, node, micros })
         });

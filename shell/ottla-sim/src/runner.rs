@@ -8,7 +8,7 @@ use crate::node::Flush;
 use crate::scenarios::swarm::{Focus, TierCounts};
 use crate::scenarios::{
     ScenarioReport, balance, controller, group_life, log_life, log_power_cut, partition, power_cut,
-    quorum, swarm,
+    quorum, stops, swarm,
 };
 
 /// The scenario to simulate, which may cover only a part of the system. It is chosen with `--height`.
@@ -46,6 +46,8 @@ pub enum Scenario {
     Balance,
     /// A cluster with the balancer on, whose brokers have unequal disks and links.
     Unequal,
+    /// A cluster whose nodes are stopped cleanly and started again, under a producer with acks=1.
+    Stops,
 }
 
 impl Scenario {
@@ -60,6 +62,7 @@ impl Scenario {
             Scenario::Controller => "controller".to_owned(),
             Scenario::Balance => "balance".to_owned(),
             Scenario::Unequal => "unequal".to_owned(),
+            Scenario::Stops => "stops".to_owned(),
             Scenario::Swarm(nodes) => format!("swarm --nodes {nodes}"),
             Scenario::Transactions(nodes) => format!("transactions --nodes {nodes}"),
             Scenario::Compaction(nodes) => format!("compaction --nodes {nodes}"),
@@ -144,6 +147,7 @@ fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
         Scenario::Controller => from_controller(controller::run(seed)),
         Scenario::Balance => balance::run(seed, plan.flush),
         Scenario::Unequal => balance::run_unequal(seed, plan.flush),
+        Scenario::Stops => stops::run(seed, plan.flush),
         Scenario::Swarm(nodes) => swarm(nodes, Focus::Records),
         Scenario::Transactions(nodes) => swarm(nodes, Focus::Transactions),
         Scenario::Consumers(nodes) => swarm(nodes, Focus::Consumers),

@@ -9,6 +9,7 @@ pub mod log_power_cut;
 pub mod partition;
 pub mod power_cut;
 pub mod quorum;
+pub mod stops;
 pub mod swarm;
 
 use ottla_env::sim::Sim;

@@ -6,7 +6,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_partition_request::PartitionData as AskedPartition;
 use ottla_protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
-use ottla_protocol::private_fields::{LeadershipOffer, SlowBroker};
+use ottla_protocol::private_fields::{EligibleReplicasBehind, LeadershipOffer, SlowBroker};
 
 use super::heartbeat;
 use super::leaders::{Leaders, TopicRules};
@@ -113,6 +113,9 @@ fn decide(
         .leader_recovery_state(wanted.leader_recovery_state);
     if let Some(offer) = LeadershipOffer::among(&wanted.unknown_tagged_fields) {
         change = change.hand_over(offer, &leaders);
+    }
+    if EligibleReplicasBehind::is_among(&wanted.unknown_tagged_fields) {
+        change = change.without_eligible();
     }
     let Some(change) = change.build(&leaders) else { return Ok(partition.clone()) };
     let next = partition.merged(&change);

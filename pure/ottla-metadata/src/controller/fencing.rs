@@ -1,5 +1,5 @@
-//! Fences and unfences brokers. A fenced broker leads no partition and is in no ISR, except while the whole cluster stops or starts
-//! (see `full_stop`). Also handles a controlled shutdown and lost log directories.
+//! Fences and unfences brokers. A fenced broker leads no partition and is in no ISR. Also handles a controlled shutdown and lost
+//! log directories.
 
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::BrokerRegistrationChangeRecord;
@@ -42,11 +42,7 @@ pub(super) fn fence(
     broker: &BrokerRegistration,
     records: &mut Vec<MetadataRecord>,
 ) {
-    let transition = BrokerTransition {
-        is_orderly: broker.in_controlled_shutdown,
-        ..BrokerTransition::leaves(broker.id)
-    };
-    leave(image, soft, broker.id, transition, records);
+    leave(image, soft, broker.id, records);
     records.push(fence_record(broker).into());
 }
 
@@ -58,7 +54,7 @@ pub(super) fn fence_for_stop(
     broker: &BrokerRegistration,
     records: &mut Vec<MetadataRecord>,
 ) {
-    leave(image, soft, broker.id, BrokerTransition::stops(broker.id), records);
+    leave(image, soft, broker.id, records);
     let mut record = fence_record(broker);
     if !broker.in_controlled_shutdown {
         record.in_controlled_shutdown = IN_CONTROLLED_SHUTDOWN;
@@ -75,7 +71,6 @@ pub(super) fn unfence(
 ) {
     records.push(unfence_record(broker.id, broker.epoch).into());
     soft.unfinished.leaderless = true;
-    soft.unfinished.check_retained(&image.brokers);
     let leaderless = image.topics.without_leader();
     let transition = BrokerTransition::comes(broker.id);
     let _progress = updates::change_partitions(image, soft, transition, leaderless, records);
@@ -94,7 +89,7 @@ pub(super) fn begin_shutdown(
         });
         records.push(stopping.into());
     }
-    leave(image, soft, broker.id, BrokerTransition::stops(broker.id), records);
+    leave(image, soft, broker.id, records);
 }
 
 /// Removes the broker from its ISRs, as far as the batch has space. Later ticks handle the rest.
@@ -102,11 +97,11 @@ fn leave(
     image: &MetadataImage,
     soft: &mut ControllerSoftState,
     id: i32,
-    transition: BrokerTransition,
     records: &mut Vec<MetadataRecord>,
 ) {
     soft.unfinished.note(id);
     let in_sync = image.topics.in_sync_of(id);
+    let transition = BrokerTransition::leaves(id);
     // Leaves space for the record that fences the broker or starts its shutdown.
     let records_max = RECORDS_MAX - 1;
     let _progress =

@@ -5,7 +5,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 use super::refusal::Refusal;
-use super::{ControllerDecision, ControllerReply, ControllerSoftState, fencing, full_stop};
+use super::{ControllerDecision, ControllerReply, ControllerSoftState, fencing};
 use crate::image::{BrokerRegistration, MetadataImage};
 use crate::record::MetadataRecord;
 
@@ -75,9 +75,6 @@ pub(super) fn heartbeat(
     };
     let id = broker.id;
     let time_limit_ms = soft.session_timeout_ms();
-    if full_stop::may_retain(image, soft) {
-        soft.unfinished.check_retained(&image.brokers);
-    }
     soft.slow.note(&image.brokers, request);
     soft.unfinished.leaderless |= soft.logs.note(image, request, now_ms, time_limit_ms);
     let offset = request.current_metadata_offset;

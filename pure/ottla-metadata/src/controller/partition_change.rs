@@ -153,6 +153,12 @@ impl<'a> PartitionChange<'a> {
         self.unclean_shutdown(lacking).without(lacking)
     }
 
+    /// The eligible leader replicas lack records that the leader has acknowledged, so none of them may be elected.
+    pub(super) fn without_eligible(mut self) -> Self {
+        self.eligible.clear();
+        self
+    }
+
     pub(super) fn leader_recovery_state(mut self, state: i8) -> Self {
         self.leader_recovery_state = state;
         self

@@ -51,10 +51,7 @@ pub(super) fn register(
         // replica had the most data. Its last member must then stay in it, even after an unclean shutdown.
         let is_comparable = sends_reports || image.features.has_eligible_leader_replicas();
         let may_lack_records = !is_clean && is_comparable;
-        let has_crashed = BrokerCrashed::is_among(&request.unknown_tagged_fields);
-        let restart =
-            RestartKind { is_orderly: is_clean && detects && !has_crashed, may_lack_records };
-        let progress = leave_old_isrs(image, soft, id, restart, unfence, &mut records);
+        let progress = leave_old_isrs(image, soft, id, may_lack_records, unfence, &mut records);
         if progress == UpdateProgress::More {
             return reject_until_removed(existing, records);
         }
@@ -216,20 +213,13 @@ fn supports(name: &str, finalized: i16, min: i16, max: i16) -> Result<(), Refusa
     Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
 }
 
-struct RestartKind {
-    /// True if the broker has shut down cleanly, and has proven that it has all of its records. The metadata may not show that
-    /// shutdown, because the last node of a cluster to stop has no quorum to record it.
-    is_orderly: bool,
-    may_lack_records: bool,
-}
-
 /// Removes a restarted broker from its ISRs. If it may have lost records that it acknowledged, it is removed even where it is the
 /// last member of the ISR, and it does not become an eligible leader replica.
 fn leave_old_isrs(
     image: &MetadataImage,
     soft: &ControllerSoftState,
     id: i32,
-    RestartKind { is_orderly, may_lack_records }: RestartKind,
+    may_lack_records: bool,
     is_own: bool,
     records: &mut Vec<MetadataRecord>,
 ) -> UpdateProgress {
@@ -246,7 +236,7 @@ fn leave_old_isrs(
     };
     let in_sync = &mut image.topics.in_sync_of(id).filter(shared);
     if !may_lack_records || planted(Plant::EligibleAfterUncleanStop) {
-        return update(BrokerTransition { is_orderly, ..BrokerTransition::leaves(id) }, in_sync);
+        return update(BrokerTransition::leaves(id), in_sync);
     }
     let transition = BrokerTransition::unclean_shutdown(id);
     let progress = update(transition, in_sync);

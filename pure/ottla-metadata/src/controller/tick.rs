@@ -139,7 +139,7 @@ fn remove_inactive(
     while let Some(id) = soft.unfinished.inactive() {
         if image.brokers.get(id).is_some_and(|broker| !broker.is_active()) {
             let in_sync = image.topics.in_sync_of(id);
-            let transition = BrokerTransition::stops(id);
+            let transition = BrokerTransition::leaves(id);
             let _progress = updates::change_partitions(image, soft, transition, in_sync, records);
             if !records.is_empty() {
                 return;

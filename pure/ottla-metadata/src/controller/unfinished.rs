@@ -30,14 +30,9 @@ impl UnfinishedWork {
     /// Marks all inactive brokers at the first call. Later calls do nothing.
     pub(super) fn mark_all(&mut self, brokers: &Brokers) {
         if std::mem::take(&mut self.is_new) && !planted(Plant::FailoverForgotten) {
-            self.check_retained(brokers);
+            let inactive = brokers.iter().filter(|broker| !broker.is_active());
+            self.inactive.extend(inactive.map(|broker| broker.id));
         }
-    }
-
-    /// Marks all inactive brokers, because an ISR may no longer need to keep them.
-    pub(super) fn check_retained(&mut self, brokers: &Brokers) {
-        let inactive = brokers.iter().filter(|broker| !broker.is_active());
-        self.inactive.extend(inactive.map(|broker| broker.id));
     }
 
     /// Schedules another check of the partitions that wait for a leader or for the end of a reassignment, if `records` may end that

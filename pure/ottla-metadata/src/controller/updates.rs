@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use super::full_stop::IsrRetention;
 use super::leaders::{Leaders, RulesByTopic, TopicRules};
 use super::partition_change::PartitionChange;
 use super::{ControllerSoftState, RECORDS_MAX};
@@ -15,8 +14,6 @@ use crate::record::MetadataRecord;
 pub(super) struct BrokerTransition {
     /// The broker leaves the ISRs and leads no partition.
     pub(super) leaves: Option<i32>,
-    /// The broker in `leaves` has shut down or restarted cleanly, so it may stay in some ISRs. See [`IsrRetention`].
-    pub(super) is_orderly: bool,
     /// The broker may lead, although the image still has it as fenced.
     pub(super) comes: Option<i32>,
     /// The broker leaves the ISRs and is not an eligible leader replica either, because it may have lost
@@ -27,10 +24,6 @@ pub(super) struct BrokerTransition {
 impl BrokerTransition {
     pub(super) fn leaves(broker: i32) -> Self {
         Self { leaves: Some(broker), ..Self::default() }
-    }
-
-    pub(super) fn stops(broker: i32) -> Self {
-        Self { is_orderly: true, ..Self::leaves(broker) }
     }
 
     pub(super) fn comes(broker: i32) -> Self {
@@ -89,16 +82,13 @@ pub(super) fn change_partitions_within(
     let gone = transition.leaves.or(transition.unclean_shutdown);
     let leaders = Leaders::of(image, soft).without(gone).with(transition.comes);
     let mut rules = RulesByTopic::new(image, soft);
-    let orderly = if transition.is_orderly { transition.leaves } else { None };
-    let retention = orderly.and_then(|broker| IsrRetention::of(image, soft, broker));
     for id in ids {
         let Some((topic, partition)) = find(image, id) else { continue };
         let rules: TopicRules = rules.of(topic);
-        let stays = retention.as_ref().is_some_and(|retention| retention.keeps(partition, rules));
         let change = PartitionChange::new(partition, id, rules)
             .election_by_rules()
             .unclean_shutdown(transition.unclean_shutdown)
-            .without(if stays { None } else { gone })
+            .without(gone)
             .build(&leaders);
         let Some(change) = change else { continue };
         if records.len() >= records_max {

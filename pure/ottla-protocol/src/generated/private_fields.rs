@@ -354,6 +354,25 @@ impl FieldContent for LeadershipOffer {
     }
 }
 
+/// A leader that is about to shut down has acknowledged records with acks=1 that an eligible leader replica lacks. The controller
+/// empties the list of those replicas. The field travels beside the unchanged ISR, so a controller of Apache Kafka changes nothing.
+#[derive(Debug)]
+pub enum EligibleReplicasBehind {}
+
+impl EligibleReplicasBehind {
+    pub const TAG: u32 = 20314;
+
+    #[inline]
+    pub fn field() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_among(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+}
+
 /// A broker that stalls again and again (ADR 57). A heartbeat has those that its sender has found slow. The controller answers
 /// with those that any unfenced broker reports. In AlterPartition, a leader that hands over for its slow disk names itself.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -1033,7 +1052,7 @@ impl FieldContent for WaitCounts {
 pub struct WaitCount {
     /// 0 Produce, 1 Fetch.
     pub side: i8,
-    /// From 0: processor, quota, memory, disk, replica, socket, consumer.
+    /// From 0: processor, quota, memory, disk, replica, socket, consumer, catch-up.
     pub cause: i8,
     /// The replica, or -1.
     pub node: i32,

@@ -167,6 +167,7 @@ fn reports_for_commands_keep_their_bytes() {
 fn flags_and_questions_are_empty_fields() {
     for (field, tag) in [
         (BrokerCrashed::field(), 10_000),
+        (EligibleReplicasBehind::field(), 20_314),
         (FollowsRead::field(), 10_000),
         (JobStamp::empty(), 10_000),
         (FromBeginning::field(), 10_001),

@@ -244,6 +244,7 @@ impl<E: Env> MetadataDriver<E> {
     fn publish(&self, loader: &Loader, image: Arc<MetadataImage>) {
         let applied = loader.machine.next_offset();
         self.has_quotas.store(!image.quotas.is_empty(), Ordering::Relaxed);
+        self.replica.note_quorum(image.is_quorum_shut_down(&self.raft.voters()));
         self.image.send_replace(image);
         self.progress.send_modify(|progress| {
             progress.applied = applied;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ottla_client::wait_report::{WaitCause, WaitReport, WaitSide};
 use ottla_env::MonoTime;
-use ottla_replica_manager::Ticket;
+use ottla_replica_manager::{CommitDelay, Ticket};
 use parking_lot::Mutex;
 
 use super::{NodeMeters, micros};
@@ -127,7 +127,10 @@ impl WaitLedger {
         let Some(entry) = self.open.get_mut(&number) else { return };
         let cause = match &entry.awaited {
             AwaitedThing::Known(cause) => *cause,
-            AwaitedThing::Replicas(request) => WaitCause::Replica(request.slowest()),
+            AwaitedThing::Replicas(request) => match request.slowest() {
+                CommitDelay::Replica(id) => WaitCause::Replica(id),
+                CommitDelay::CatchUp(id) => WaitCause::CatchUp(id),
+            },
         };
         let end = match cause {
             WaitCause::Consumer => now.min(entry.began + CONSUMER_PAUSE_MAX),

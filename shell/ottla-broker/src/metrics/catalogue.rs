@@ -115,6 +115,8 @@ catalogue! {
         /// Times that a led partition gained in-sync replicas.
         ISR_EXPANDS: Counter[] =
             "kafka_server_replicamanager_isrexpands_total" | "kafka_server_replicamanager_isrexpandspersec";
+        /// Time for which this broker has slowed producers, so that a follower could catch up after a stall.
+        CATCH_UP_DELAY: Counter[] = "ottla_catch_up_delay_seconds_total";
         /// Bytes of records from leaders.
         REPLICATED_IN: Counter[] = "kafka_server_brokertopicmetrics_replicationbytesin_total"
             | "kafka_server_brokertopicmetrics_replicationbytesinpersec";

@@ -51,9 +51,9 @@ pub struct RequestWaits {
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct WaitShare {
-    /// "quota", "memory", "disk", "replica", "socket", "consumer" or "processor".
+    /// "quota", "memory", "disk", "replica", "catch-up", "socket", "consumer" or "processor".
     pub wait: &'static str,
-    /// The broker on which the requests waited; for "replica" the follower for which they waited, if that is known.
+    /// The broker on which the requests waited; for "replica" and "catch-up" the follower for which they waited, if that is known.
     pub node: Option<i32>,
     /// The time spent waiting, summed over all connections.
     pub seconds: f64,
@@ -148,7 +148,7 @@ fn of_side(grown: &BTreeMap<i32, WaitReport>, side: WaitSide) -> RequestWaits {
             worked as f64 * count as f64 / timed.max(1) as f64,
         );
         for (&(_, cause), &micros) in growth.waits.iter().filter(|((own, _), _)| *own == side) {
-            let node = if let WaitCause::Replica(follower) = cause { follower } else { broker };
+            let node = cause.follower().unwrap_or(broker);
             *sums.entry((cause, node)).or_default() += micros as f64;
         }
     }
@@ -174,6 +174,7 @@ fn name(cause: WaitCause) -> &'static str {
         WaitCause::Memory => "memory",
         WaitCause::Disk => "disk",
         WaitCause::Replica(_) => "replica",
+        WaitCause::CatchUp(_) => "catch-up",
         WaitCause::Socket => "socket",
         WaitCause::Consumer => "consumer",
     }
@@ -202,6 +203,9 @@ fn cure(side: WaitSide, cause: WaitCause, node: i32) -> String {
         (WaitCause::Replica(_), _) => {
             "A leader or its in-sync replicas have changed. Look at `ottla cluster health`.".into()
         }
+        (WaitCause::CatchUp(_), _) => format!(
+            "Producers are slowed so that node {node} can catch up after a stall. That ends within replica.lag.time.max.ms. Check that node's disk and its network."
+        ),
         (WaitCause::Socket, _) => {
             "A client does not read its answers fast enough. Check its network and its processor.".into()
         }

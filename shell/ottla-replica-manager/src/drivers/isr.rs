@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::{Env, Task};
+use ottla_metadata::image::PartitionRegistration;
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::messages::{AlterPartitionRequest, alter_partition_response};
 use ottla_protocol::private_fields::{LeadershipOffer, SlowBroker};
-use ottla_protocol::{ErrorCode, Uuid};
+use ottla_protocol::{ErrorCode, RawTaggedField, Uuid};
+use ottla_replica::IsrMember;
 use ottla_replica::leader::{AlterOutcome, Altered, Proposal};
 
 use crate::host::HostCluster;
@@ -25,7 +27,7 @@ mod slow_replicas;
 use changes::{IsrBefore, IsrChanges};
 
 /// Limit for partitions in a request.
-const PARTITIONS_MAX: usize = 2000;
+pub(super) const PARTITIONS_MAX: usize = 2000;
 /// Limits for the pause between two checks of the leaders.
 const CHECK_PAUSE_MAX: Duration = Duration::from_secs(5);
 const CHECK_PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -152,15 +154,7 @@ impl<E: Env> IsrDriver<E> {
             request.unknown_tagged_fields.push(SlowBroker::field(&[own]));
         }
         for ((topic_id, index), proposal) in proposals {
-            let partition = partition_request(*index, proposal);
-            match request.topics.last_mut().filter(|topic| topic.topic_id == *topic_id) {
-                Some(topic) => topic.partitions.push(partition),
-                None => {
-                    let topic_id = *topic_id;
-                    let partitions = vec![partition];
-                    request.topics.push(TopicData { topic_id, partitions, ..Default::default() });
-                }
-            }
+            add_partition(&mut request, *topic_id, partition_request(*index, proposal));
         }
         request
     }
@@ -233,6 +227,37 @@ impl<E: Env> IsrDriver<E> {
     fn partition(&self, (topic_id, index): (Uuid, i32)) -> Option<Arc<HostedPartition<E>>> {
         self.registry.topic_by_id(topic_id)?.partition(index).cloned()
     }
+}
+
+/// Adds a partition to the request. The partitions of one topic must be added one after another.
+pub(super) fn add_partition(
+    request: &mut AlterPartitionRequest,
+    topic_id: Uuid,
+    partition: PartitionData,
+) {
+    match request.topics.last_mut().filter(|topic| topic.topic_id == topic_id) {
+        Some(topic) => topic.partitions.push(partition),
+        None => {
+            let partitions = vec![partition];
+            request.topics.push(TopicData { topic_id, partitions, ..Default::default() });
+        }
+    }
+}
+
+/// The part of a request that keeps a partition's ISR, and only carries a private field to the controller. It fails if the partition
+/// changes meanwhile. It needs no broker epochs, because all of its brokers are in the ISR already.
+pub(super) fn unchanged_isr(
+    index: i32,
+    state: &PartitionRegistration,
+    field: RawTaggedField,
+) -> PartitionData {
+    let proposal = Proposal {
+        leader_epoch: state.leader_epoch,
+        partition_epoch: state.partition_epoch,
+        isr: state.isr.iter().copied().map(IsrMember::bare).collect(),
+        successor: None,
+    };
+    PartitionData { unknown_tagged_fields: vec![field], ..partition_request(index, &proposal) }
 }
 
 fn partition_request(index: i32, proposal: &Proposal) -> PartitionData {

@@ -7,6 +7,8 @@ pub(crate) mod replica;
 
 pub(crate) mod isr;
 
+pub(crate) mod shutdown;
+
 pub(crate) mod moves;
 
 pub(crate) mod repair;

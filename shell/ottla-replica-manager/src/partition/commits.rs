@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use ottla_protocol::ErrorCode;
 use parking_lot::Mutex;
@@ -15,8 +15,32 @@ use tokio::sync::Notify;
 
 /// The epoch while this node is not the leader. Every new wait then fails at once.
 const NO_EPOCH: i32 = -1;
-/// Stands for a replica that is not known.
-pub(super) const NO_REPLICA: i32 = -1;
+
+/// What a commit waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CommitDelay {
+    /// The in-sync replica with this id, or with -1 an unknown one.
+    Replica(i32),
+    /// The leader slows producers so that the follower with this id can catch up.
+    CatchUp(i32),
+}
+
+impl CommitDelay {
+    pub(super) const UNKNOWN: CommitDelay = CommitDelay::Replica(-1);
+
+    #[inline]
+    fn pack(self) -> i64 {
+        match self {
+            CommitDelay::Replica(id) => i64::from(id) << 1,
+            CommitDelay::CatchUp(id) => i64::from(id) << 1 | 1,
+        }
+    }
+
+    fn unpack(word: i64) -> CommitDelay {
+        let id = (word >> 1) as i32;
+        if word & 1 == 0 { CommitDelay::Replica(id) } else { CommitDelay::CatchUp(id) }
+    }
+}
 
 /// Tracks the commits for which one request or coordinator waits. It has one slot ("place") for each partition.
 pub struct Ticket {
@@ -24,8 +48,8 @@ pub struct Ticket {
     outcomes: Mutex<Outcomes>,
     /// Wakes the request or coordinator that owns the ticket. One owner may have several tickets.
     notify: Arc<Notify>,
-    /// The replica that was last seen to delay one of the waits.
-    slowest: AtomicI32,
+    /// The packed [`CommitDelay`] that was last seen for one of the waits.
+    slowest: AtomicI64,
 }
 
 /// The outcome of each wait. `None` while it is pending.
@@ -36,13 +60,13 @@ impl Ticket {
     #[inline]
     pub fn new(places: usize, notify: Arc<Notify>) -> Arc<Ticket> {
         let outcomes = Mutex::new(SmallVec::from_elem(None, places));
-        let slowest = AtomicI32::new(NO_REPLICA);
+        let slowest = AtomicI64::new(CommitDelay::UNKNOWN.pack());
         Arc::new(Ticket { left: AtomicUsize::new(places), outcomes, notify, slowest })
     }
 
-    /// The id of the replica for which the ticket waits, or has waited last; -1 if that is not known.
-    pub fn slowest(&self) -> i32 {
-        self.slowest.load(Ordering::Relaxed)
+    /// What the ticket waits for, or has waited for last.
+    pub fn slowest(&self) -> CommitDelay {
+        CommitDelay::unpack(self.slowest.load(Ordering::Relaxed))
     }
 
     #[inline]
@@ -80,8 +104,8 @@ pub(crate) struct CommitWaits {
     waiting: Mutex<PartitionWaits>,
     /// Whether anybody waits. If not, the high watermark can advance without taking the lock.
     is_awaited: AtomicBool,
-    /// The replica whose progress has moved the high watermark last.
-    raised_by: AtomicI32,
+    /// The packed [`CommitDelay`] whose end has moved the high watermark last.
+    raised_by: AtomicI64,
 }
 
 struct PartitionWaits {
@@ -105,7 +129,7 @@ impl Default for CommitWaits {
     fn default() -> CommitWaits {
         let waiting = PartitionWaits { epoch: NO_EPOCH, waits: None };
         let is_awaited = AtomicBool::new(false);
-        let raised_by = AtomicI32::new(NO_REPLICA);
+        let raised_by = AtomicI64::new(CommitDelay::UNKNOWN.pack());
         CommitWaits { waiting: Mutex::new(waiting), is_awaited, raised_by }
     }
 }
@@ -139,7 +163,7 @@ impl CommitWaits {
         let raised_by = self.raised_by.load(Ordering::Relaxed);
         while waits.front().is_some_and(|wait| wait.offset < high_watermark) {
             let wait = waits.pop_front().expect("the queue has a first wait");
-            if raised_by != NO_REPLICA {
+            if raised_by != CommitDelay::UNKNOWN.pack() {
                 wait.ticket.slowest.store(raised_by, Ordering::Relaxed);
             }
             wait.ticket.settle(wait.place, outcome);
@@ -152,16 +176,16 @@ impl CommitWaits {
     }
 
     /// Records which replica's progress is about to advance the high watermark.
-    pub(super) fn set_raised_by(&self, replica: i32) {
-        self.raised_by.store(replica, Ordering::Relaxed);
+    pub(super) fn set_raised_by(&self, delay: CommitDelay) {
+        self.raised_by.store(delay.pack(), Ordering::Relaxed);
     }
 
     /// Tells the pending tickets which replica delays them. Calls `slowest` only if a ticket is pending.
-    pub(super) fn note_slowest(&self, slowest: impl FnOnce() -> Option<i32>) {
+    pub(super) fn note_slowest(&self, slowest: impl FnOnce() -> Option<CommitDelay>) {
         let is_awaited = self.is_awaited.load(Ordering::SeqCst);
-        let Some(replica) = is_awaited.then(slowest).flatten() else { return };
+        let Some(delay) = is_awaited.then(slowest).flatten() else { return };
         for wait in self.waiting.lock().waits.iter().flat_map(|waits| &waits.queue) {
-            wait.ticket.slowest.store(replica, Ordering::Relaxed);
+            wait.ticket.slowest.store(delay.pack(), Ordering::Relaxed);
         }
     }
 

@@ -21,7 +21,7 @@ use ottla_replica::{Follower, IsrMember, Leader, PartitionState};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use super::commits::{NO_REPLICA, Ticket};
+use super::commits::{CommitDelay, Ticket};
 use super::replica::{Replica, ReplicaRole, RoleKind};
 use super::replica_context::ReplicaContext;
 use super::watchers::PartitionWatchers;
@@ -136,6 +136,20 @@ impl<E: Env> HostedPartition<E> {
         self.replica.has_enough_in_sync()
     }
 
+    /// Notes a batch with acks=1 that ends at `last_offset`. Returns whether it may be acknowledged before the followers have it.
+    ///
+    /// A shutdown first sets its flag and then reads this offset. Here the order is the opposite, so at least one of the two sees
+    /// the other.
+    pub fn acknowledge_early(&self, last_offset: i64) -> bool {
+        self.replica.acknowledged_end.fetch_max(last_offset + 1, Ordering::SeqCst);
+        !self.replica.node_wide.is_stopping()
+    }
+
+    /// End of the records that this leader has acknowledged with acks=1 without waiting for its followers.
+    pub(crate) fn acknowledged_end(&self) -> i64 {
+        self.replica.acknowledged_end.load(Ordering::SeqCst)
+    }
+
     /// Whether this node is the leader, and its high watermark has reached all that earlier leaders may have committed. Until then
     /// the high watermark may be lower than one that consumers have already seen.
     pub fn knows_committed_end(&self) -> bool {
@@ -187,8 +201,13 @@ impl<E: Env> HostedPartition<E> {
         self.is_reassigning() || self.sends_throttled() || self.fetches_throttled()
     }
 
-    /// Lets the leader check whether a replica delays commits, and schedules another check if one is needed.
-    pub(crate) fn check_slow_replicas(&self, check: SlowReplicaCheck<'_>) {
+    /// Lets the leader check whether a replica delays commits, and schedules another check if one is needed. Adds the followers for
+    /// which producers are being slowed to `slowed_for`.
+    pub(crate) fn check_slow_replicas(
+        &self,
+        check: SlowReplicaCheck<'_>,
+        slowed_for: &mut Vec<i32>,
+    ) {
         // Clear the flag first, so that a request that begins to wait during this check schedules the next check.
         self.replica.is_check_due.store(false, Ordering::SeqCst);
         let is_awaited = self.replica.commits.is_awaited();
@@ -204,6 +223,7 @@ impl<E: Env> HostedPartition<E> {
                 self.replica.schedule_check();
             }
             is_changing = leader.isr().is_pending();
+            slowed_for.extend(leader.slowed_for());
         });
         // The ISR is about to change. If a follower's removal completes pending requests, their delay must be attributed to it.
         if is_changing {
@@ -211,13 +231,18 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 
-    /// Tells the requests that wait for a commit which of the in-sync replicas has the fewest records.
+    /// Tells the requests that wait for a commit which replica delays them: a follower for which producers are being slowed, or
+    /// else the in-sync replica with the fewest records.
     pub fn note_slowest_replica(&self) {
         let slowest = |leader: &Leader| {
+            if let Some(follower) = leader.slowed_for().next() {
+                return CommitDelay::CatchUp(follower);
+            }
             let in_sync = leader.followers().filter(|id| leader.isr().maximal_contains(*id));
             let followers = in_sync.map(|id| (leader.position_of(id), id));
             let own = (Some(self.log.offsets().durable_end), self.replica.node_wide.node_id());
-            followers.fold(own, |least, one| if one.0 < least.0 { one } else { least }).1
+            let least = followers.fold(own, |least, one| if one.0 < least.0 { one } else { least });
+            CommitDelay::Replica(least.1)
         };
         self.replica.commits.note_slowest(|| self.with_leader(slowest));
     }
@@ -301,6 +326,7 @@ impl<E: Env> HostedPartition<E> {
         self.log.follow(epoch);
         self.log.set_replicated(true)?;
         replica.publish_role(epoch, RoleKind::Follower);
+        replica.acknowledged_end.store(0, Ordering::SeqCst);
         let follower = Follower::new(leader, epoch, replica.node_wide.backoff_ms());
         *role = ReplicaRole::Follower(Box::new(follower));
         replica.commits.end(ErrorCode::NotLeaderOrFollower);
@@ -441,9 +467,10 @@ impl<E: Env> HostedPartition<E> {
         let mut actions = Vec::new();
         leader.handle(self.replica.node_wide.now_ms(), event, &mut actions);
         if !actions.is_empty() {
-            self.replica.commits.set_raised_by(match event {
-                leader::LeaderEvent::Fetched(fetch) => fetch.replica,
-                _ => NO_REPLICA,
+            self.replica.commits.set_raised_by(match (leader.slowed_for().next(), event) {
+                (Some(follower), _) => CommitDelay::CatchUp(follower),
+                (None, leader::LeaderEvent::Fetched(fetch)) => CommitDelay::Replica(fetch.replica),
+                (None, _) => CommitDelay::UNKNOWN,
             });
         }
         self.carry_out(leader, &actions);

@@ -6,7 +6,7 @@
 //!
 //! The *slow-replica check* (ADR 57) lets a leader find a follower that delays commits.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_config::ThrottledReplicas;
@@ -18,7 +18,7 @@ use ottla_replica::{Follower, Leader};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::commits::CommitWaits;
+use super::commits::{CommitDelay, CommitWaits};
 use super::replica_context::{PartitionKey, ReplicaContext};
 use super::watchers::PartitionWatchers;
 use super::whole_copy::WholeCopy;
@@ -84,6 +84,8 @@ pub(crate) struct Replica<E: Env> {
     pub(super) is_reassigning: AtomicBool,
     /// Whether this partition is already in the list for the next slow-replica check.
     pub(super) is_check_due: AtomicBool,
+    /// End of the records that this node has acknowledged with acks=1 without waiting for its followers. It is 0 on a follower.
+    pub(super) acknowledged_end: AtomicI64,
     pub(super) whole_copy: WholeCopy,
     pub(super) role: Mutex<ReplicaRole>,
     pub(super) watchers: Arc<PartitionWatchers>,
@@ -104,6 +106,7 @@ impl<E: Env> Replica<E> {
             fetches_throttled: AtomicBool::new(false),
             is_reassigning: AtomicBool::new(false),
             is_check_due: AtomicBool::new(false),
+            acknowledged_end: AtomicI64::new(0),
             whole_copy: WholeCopy::default(),
             role: Mutex::new(ReplicaRole::Nothing),
             watchers: Arc::default(),
@@ -210,7 +213,7 @@ impl<E: Env> ProgressListener for Replica<E> {
         let event = leader::LeaderEvent::Durable { durable_end, log_end };
         leader.handle(self.node_wide.now_ms(), event, &mut actions);
         if !actions.is_empty() {
-            self.commits.set_raised_by(self.node_wide.node_id());
+            self.commits.set_raised_by(CommitDelay::Replica(self.node_wide.node_id()));
         }
         self.carry_out(leader, &actions, raise);
     }

@@ -5,7 +5,7 @@
 //! names another data directory than the one that has it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_env::Env;
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::identity::SharedConfig;
+use crate::meters::Counter;
 use crate::tier::NodeTier;
 
 /// A partition: the topic's id and the partition's index.
@@ -40,6 +41,10 @@ pub struct ReplicaContext<E: Env> {
     config: SharedConfig,
     /// The epoch of this broker's registration; -1 before it.
     broker_epoch: AtomicI64,
+    /// This node has begun to shut down.
+    pub(crate) is_shutting_down: AtomicBool,
+    /// A majority of the voters has been shut down, so no further change of a leader or an ISR can be recorded.
+    pub(crate) is_quorum_shut_down: AtomicBool,
     proposals: Mutex<BTreeMap<PartitionKey, Proposal>>,
     proposed: Notify,
     /// The partitions that are due for the slow-replica check, because a request waits for a commit or a follower is about to
@@ -47,6 +52,8 @@ pub struct ReplicaContext<E: Env> {
     due_for_check: Mutex<Vec<PartitionKey>>,
     check_wanted: Notify,
     pub slow_brokers: Mutex<SlowBrokers>,
+    /// The time for which this node has slowed producers so that a follower could catch up.
+    pub catch_up_delay_ms: Counter,
     /// The replicas for which the metadata names the wrong data directory, each with the directory that really has it.
     misplaced: Mutex<BTreeMap<PartitionKey, Uuid>>,
     misplacement_noted: Notify,
@@ -69,11 +76,14 @@ impl<E: Env> ReplicaContext<E> {
             node_id,
             config,
             broker_epoch: AtomicI64::new(-1),
+            is_shutting_down: AtomicBool::new(false),
+            is_quorum_shut_down: AtomicBool::new(false),
             proposals: Mutex::default(),
             proposed: Notify::new(),
             due_for_check: Mutex::default(),
             check_wanted: Notify::new(),
             slow_brokers: Mutex::default(),
+            catch_up_delay_ms: Counter::default(),
             misplaced: Mutex::default(),
             misplacement_noted: Notify::new(),
             sending: Mutex::default(),
@@ -97,6 +107,13 @@ impl<E: Env> ReplicaContext<E> {
     /// Sets the broker epoch after a new registration.
     pub(crate) fn set_broker_epoch(&self, epoch: i64) {
         self.broker_epoch.store(epoch, Ordering::SeqCst);
+    }
+
+    /// Whether this node or the whole cluster is being shut down. A batch with acks=1 is then treated like one with acks=all; see
+    /// `drivers/shutdown`.
+    pub fn is_stopping(&self) -> bool {
+        self.is_shutting_down.load(Ordering::SeqCst)
+            || self.is_quorum_shut_down.load(Ordering::SeqCst)
     }
 
     /// Monotonic time in milliseconds.

@@ -408,7 +408,8 @@ fn append<E: Env>(
         }
         false => TransactionRule::Any,
     };
-    let awaits_others = params.acks == -1 && leadership.with_others;
+    let awaits_others = leadership.with_others
+        && (params.acks == -1 || params.acks == 1 && node.partitions.node_wide().is_stopping());
     if awaits_others && !partition.has_enough_in_sync() {
         let code = ErrorCode::NotEnoughReplicas;
         let log_start_offset = log_start_beside(partition, code);
@@ -428,6 +429,9 @@ fn append<E: Env>(
         let log_start_offset = log_start_beside(partition, error.kafka_code());
         FailedAppend { error, log_start_offset, needs_schemas: false }
     })?;
+    let is_early = leadership.with_others && params.acks == 1 && !awaits_others;
+    let awaits_others =
+        awaits_others || is_early && !partition.acknowledge_early(appended.last_offset);
     Ok((appended, awaits_others.then(|| (Arc::clone(partition), leadership.epoch))))
 }
 

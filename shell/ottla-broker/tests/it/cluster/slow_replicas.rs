@@ -87,15 +87,15 @@ impl Written<'_> {
         (longest, 0)
     }
 
-    /// The problems and the notes of `ottla cluster health`.
-    async fn problems(&self) -> Vec<String> {
+    fn admin(&self) -> ottla_client::Admin<SimEnv> {
         let options =
             ottla_client::ClientOptions::new(&self.nodes[self.leader].address.to_string());
-        let admin = ottla_client::Admin::new(ottla_client::Client::new(
-            self.cluster.client.clone(),
-            options,
-        ));
-        let status = admin.cluster_status().await.unwrap();
+        ottla_client::Admin::new(ottla_client::Client::new(self.cluster.client.clone(), options))
+    }
+
+    /// The problems and the notes of `ottla cluster health`.
+    async fn problems(&self) -> Vec<String> {
+        let status = self.admin().cluster_status().await.unwrap();
         status.problems().into_iter().map(|one| one.problem).chain(status.notes()).collect()
     }
 
@@ -151,6 +151,49 @@ fn a_follower_returns_to_a_partition_that_has_become_idle() {
         cluster.set_paused(written.other, false);
         cluster.client.sleep(Duration::from_secs(3)).await;
         assert_eq!(written.state().await.isr_nodes.len(), 3);
+    });
+}
+
+/// Goal: while producers are slowed for a follower, the report of waits names it and a metric counts the time. Method: the follower
+/// gets one batch a fetch over a long link, and is paused under a producer that writes as fast as it may.
+#[test]
+fn a_slowdown_of_producers_is_reported() {
+    Cluster::combined(564).run(async |cluster| {
+        let written = Written::start(cluster, &[("replica.fetch.max.bytes", "1")]).await;
+        let monitor = written.nodes[written.leader].broker.monitor();
+        let [leader, quick, slow] =
+            [written.leader, written.controller, written.other].map(|at| &cluster.machines[at]);
+        for (follower, delay) in [(quick, QUICK * 10), (slow, QUICK * 40)] {
+            cluster.sim.set_link_delay(leader.name(), follower.name(), Some((delay, delay)));
+        }
+        let load = async {
+            let mut client = cluster.connect(&written.nodes[written.leader]).await;
+            loop {
+                client.produce(9, "t", batch(BatchOptions::default(), &["a"])).await;
+            }
+        };
+        let watched = async {
+            cluster.set_paused(written.other, true);
+            cluster.client.sleep(Duration::from_secs(1)).await;
+            cluster.set_paused(written.other, false);
+            cluster.client.sleep(Duration::from_secs(2)).await;
+            let earlier = written.admin().waits().await.unwrap();
+            cluster.client.sleep(Duration::from_secs(2)).await;
+            written.admin().waits().await.unwrap().since(&earlier)
+        };
+        let split = tokio::select! {
+            biased;
+            split = watched => split,
+            () = load => unreachable!("the load never ends"),
+        };
+        let longest = &split.produce.waits[0];
+        assert_eq!((longest.wait, longest.node), ("catch-up", Some(slow.id)), "{split:?}");
+        let mut page = Vec::new();
+        monitor.node_page(Default::default(), &mut |piece| page.extend(piece)).await;
+        let page = String::from_utf8(page).unwrap();
+        let seconds =
+            page.lines().find_map(|line| line.strip_prefix("ottla_catch_up_delay_seconds_total "));
+        assert!(seconds.unwrap().parse::<f64>().unwrap() > 2.0, "{seconds:?}");
     });
 }
 

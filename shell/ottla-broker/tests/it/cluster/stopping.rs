@@ -101,35 +101,39 @@ fn a_broker_that_is_out_of_sync_says_so() {
     });
 }
 
-/// Goal: with `min.insync.replicas=1`, after all nodes were stopped one by one, the two that stopped first serve all records
-/// without the third.
+/// Goal: the last of three nodes acknowledges only records that are still there after the other two have started first. With
+/// `min.insync.replicas=1` it goes on, and the partition waits for it. With 2 it rejects acks=1, and the others elect a leader.
 #[test]
-fn two_of_three_nodes_elect_leaders_after_a_full_stop() {
-    for seed in 0..6 {
-        Cluster::combined(730 + seed).run(async |cluster| {
-            let nodes = cluster.start().await;
-            let mut client = cluster.connect(&nodes[0]).await;
-            assert_eq!(create(&mut client, "t", 3, 3).await.topics[0].error_code, 0);
-            cluster.client.sleep(Duration::from_secs(1)).await;
-            let mut nodes = Vec::from_iter(nodes.into_iter().enumerate());
-            nodes.rotate_left(seed as usize % 3);
-            let order = Vec::from_iter(nodes.iter().map(|(at, _)| *at));
-            for (at, node) in nodes {
+fn the_last_node_acknowledges_nothing_that_the_next_start_drops() {
+    for (min_isr, error, leader) in
+        [("1", ErrorCode::None, -1), ("2", ErrorCode::NotEnoughReplicas, 2)]
+    {
+        Cluster::combined(730).run(async |cluster| {
+            let settings = [("min.insync.replicas", min_isr)];
+            let nodes = cluster.start_with(&settings).await;
+            let mut client = cluster.connect(&nodes[2]).await;
+            cluster.until_live(&nodes[2], &[1, 2, 3]).await;
+            assert_eq!(create(&mut client, "t", 1, 3).await.topics[0].error_code, 0);
+            for (at, node) in nodes.into_iter().enumerate() {
+                cluster.client.sleep(Duration::from_secs(3)).await;
+                if at == 2 {
+                    let records = batch(BatchOptions::default(), &["last"]);
+                    let request = ProduceRequest { acks: 1, ..produce_request("t", records) };
+                    let answer = client.call(9, &request).await.responses.remove(0);
+                    assert_eq!(answer.partition_responses[0].error_code, error.code());
+                }
                 node.broker.shutdown().await;
                 cluster.kill(at);
-                cluster.client.sleep(Duration::from_secs(seed / 3 * 20)).await;
             }
-            order[..2].iter().for_each(|at| cluster.revive(*at));
+            (0..2).for_each(|at| cluster.revive(at));
             let mut restarted = Vec::new();
-            for starting in [order[0], order[1]].map(|at| cluster.begin(at, &[])) {
+            for starting in [0, 1].map(|at| cluster.begin(at, &settings)) {
                 restarted.push(starting.await.unwrap().unwrap());
             }
             cluster.client.sleep(Duration::from_secs(15)).await;
             let mut client = cluster.connect(&restarted[0]).await;
-            for partition in metadata(&mut client, &["t"]).await.topics.remove(0).partitions {
-                assert!(partition.leader_id > 0, "seed {seed}: {partition:?}");
-                assert!(!partition.isr_nodes.contains(&cluster.machines[order[2]].id));
-            }
+            let topic = metadata(&mut client, &["t"]).await.topics.remove(0);
+            assert_eq!(topic.partitions[0].leader_id, leader);
         });
     }
 }

@@ -1,7 +1,7 @@
 //! The slow-replica check (ADR 57). It visits the leaders for which requests wait for a commit, so that each can find a replica
 //! that delays them. An idle node runs no timer for this, and a produce request only adds its partition to a list.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_env::Env;
@@ -18,6 +18,7 @@ impl<E: Env> IsrDriver<E> {
     /// Runs until it is aborted.
     pub(super) async fn run_slow_replica_checks(&self) {
         let node_wide = self.registry.node_wide();
+        let mut slowdowns = Slowdowns::default();
         loop {
             node_wide.check_wanted().await;
             let limit_ms = self.config.get().ottla.replica_delay_max_ms;
@@ -36,7 +37,39 @@ impl<E: Env> IsrDriver<E> {
             let advancing: Vec<i32> = advancing.into_iter().collect();
             let speeds = node_wide.slow_brokers.lock().speeds(node_wide.now_ms(), limit_ms);
             let check = SlowReplicaCheck { advancing: &advancing, speeds: &speeds, ..check };
-            watched.iter().for_each(|partition| partition.check_slow_replicas(check));
+            let mut slowed_for = Vec::new();
+            for partition in &watched {
+                partition.check_slow_replicas(check, &mut slowed_for);
+            }
+            if !slowed_for.is_empty() {
+                node_wide.catch_up_delay_ms.add(pause_ms.unsigned_abs() as usize);
+            }
+            slowdowns.log(node_wide.now_ms(), &slowed_for);
+        }
+    }
+}
+
+/// The followers for which producers are being slowed, with the time at which that began.
+#[derive(Default)]
+struct Slowdowns {
+    began_ms: BTreeMap<i32, i64>,
+}
+
+impl Slowdowns {
+    /// Logs the slowdowns that have begun or ended. `slowed_for` has a follower once for each of its partitions.
+    fn log(&mut self, now_ms: i64, slowed_for: &[i32]) {
+        for id in slowed_for {
+            self.began_ms.entry(*id).or_insert_with(|| {
+                tracing::warn!(
+                    "producers with acks=all are slowed so that broker {id} can catch up after a \
+                     stall, for at most replica.lag.time.max.ms"
+                );
+                now_ms
+            });
+        }
+        for (id, began_ms) in self.began_ms.extract_if(.., |id, _| !slowed_for.contains(id)) {
+            let slowed_ms = now_ms - began_ms;
+            tracing::info!(slowed_ms, "producers are no longer slowed for broker {id}");
         }
     }
 }

@@ -10,19 +10,17 @@ use std::time::Duration;
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AlterPartitionRequest;
-use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use ottla_protocol::messages::alter_partition_request::TopicData;
 use ottla_protocol::private_fields::LeadershipOffer;
 
 use super::source::RepairFetch;
 use super::{DirRepairs, RepairedLog};
+use crate::drivers::isr::unchanged_isr;
 
 /// Pause between two checks for gaps.
 const CHECK_PAUSE: Duration = Duration::from_secs(2);
 /// How long to wait for the controller's response. After that the repair continues without it.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The broker epoch that the controller does not check. Using it is safe here, because all brokers in the request are in the ISR
-/// already.
-const ANY_EPOCH: i64 = -1;
 
 impl<E: Env> DirRepairs<E> {
     /// Transfers the leadership of logs with gaps. Only a follower can fill a gap, because it must truncate its log to do so. Runs
@@ -107,19 +105,7 @@ impl<E: Env> DirRepairs<E> {
         if state.leader != me.id || !state.may_lead(offer.successor) {
             return None;
         }
-        let member = |id: &i32| BrokerState {
-            broker_id: *id,
-            broker_epoch: ANY_EPOCH,
-            ..Default::default()
-        };
-        let partition = PartitionData {
-            partition_index: id.partition,
-            leader_epoch: state.leader_epoch,
-            partition_epoch: state.partition_epoch,
-            new_isr_with_epochs: state.isr.iter().map(member).collect(),
-            unknown_tagged_fields: vec![offer.field()],
-            ..Default::default()
-        };
+        let partition = unchanged_isr(id.partition, state, offer.field());
         let topic =
             TopicData { topic_id: id.topic_id, partitions: vec![partition], ..Default::default() };
         Some(AlterPartitionRequest {
