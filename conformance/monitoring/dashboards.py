@@ -147,6 +147,7 @@ def main() -> None:
         cluster.start(3, has_tier=True)
         subscribe(cluster.brokers[0])
         cluster.ottla("topic create orders -p 6 -r 3")
+        cluster.ottla("queue reset mailers -t orders --to beginning")
         prometheus = start_prometheus(cluster)
         load(cluster, prometheus)
         for name in sys.argv[1:]:

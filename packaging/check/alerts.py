@@ -32,11 +32,18 @@ FAULTS = [
     ("OttlaSlowDisk", NODE, 'ottla_wal_commit_seconds_bucket{le="0.1"}', "0+9", "0"),
     ("OttlaFewFileDescriptors", NODE, "process_open_fds", "10", "90"),
     ("OttlaConsumerBehind", CLUSTER, "kafka_consumergroup_max_lag_seconds", "5", "900"),
+    ("OttlaConsumerNeverCommits", CLUSTER, "ottla_consumergroup_uncommitted_records_sum", "300", "0+1"),
+    ("OttlaRecordsRemovedUnread", CLUSTER, "ottla_consumergroup_removed_unread_total", "7", "0+1"),
+    ("OttlaQueueBehind", CLUSTER, "ottla_queue_oldest_record_age_seconds", "5", "900"),
+    ("OttlaQueueStandsStill", NODE, "ottla_queue_stalled_partitions", "0", "1"),
+    ("OttlaQueueGivesUpJobs", CLUSTER, "ottla_queue_given_up_total", "7", "0+1"),
+    ("OttlaTooManyProducers", NODE, f"{REPLICAS}produceridcount", "100", "500"),
     ("OttlaLagUnknown", CLUSTER, "ottla_cluster_broker_answered", "1", "_"),
 ]
 STEADY = {
     (CLUSTER, "up"): "1",
     (NODE, "ottla_disk_size_bytes"): "100",
+    (NODE, "jvm_memory_max_bytes"): "1000000",
     (NODE, "process_max_fds"): "100",
     (NODE, 'ottla_wal_commit_seconds_bucket{le="1"}'): "0+9",
     (NODE, 'ottla_wal_commit_seconds_bucket{le="+Inf"}'): "0+9",

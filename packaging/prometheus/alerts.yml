@@ -130,6 +130,57 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}."
 
+      # A consumer that has begun after the old records commits as soon as a new one arrives.
+      - alert: OttlaConsumerNeverCommits
+        expr: >-
+          max by (kafka_cluster, consumergroup, topic) (delta(ottla_consumergroup_uncommitted_records_sum[30m])) > 0
+          and max by (kafka_cluster, consumergroup, topic) (ottla_consumergroup_uncommitted_records_sum) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.consumergroup }} has never committed in a partition of {{ $labels.topic }} that gets records."
+
+      - alert: OttlaRecordsRemovedUnread
+        expr: >-
+          max by (kafka_cluster, consumergroup, group, topic) (
+            increase(ottla_consumergroup_removed_unread_total[1h]) > 0 or increase(ottla_queue_removed_unread_total[1h]) > 0
+          )
+        for: 0m
+        labels: { severity: warning }
+        annotations:
+          summary: "Records of {{ $labels.topic }} were removed before {{ $labels.consumergroup }}{{ $labels.group }} had read them."
+
+      - alert: OttlaQueueBehind
+        expr: max by (kafka_cluster, group, topic) (ottla_queue_oldest_record_age_seconds) > 600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The oldest job of {{ $labels.group }} in {{ $labels.topic }} is {{ $value | humanizeDuration }} old."
+
+      - alert: OttlaQueueStandsStill
+        expr: ottla_queue_stalled_partitions > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A queue has workers and waiting jobs, and finishes none. `ottla cluster health` names it."
+
+      - alert: OttlaQueueGivesUpJobs
+        expr: max by (kafka_cluster, group, topic) (increase(ottla_queue_given_up_total[1h])) > 0
+        for: 0m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.group }} has given up jobs of {{ $labels.topic }}. Run ottla queue describe."
+
+      # Each producer id takes about 500 bytes.
+      - alert: OttlaTooManyProducers
+        expr: >-
+          kafka_server_replicamanager_produceridcount * 500
+          > on (kafka_cluster, instance) max by (kafka_cluster, instance) (jvm_memory_max_bytes) / 10
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The state of producers takes a tenth of the memory of {{ $labels.instance }}. Run ottla cluster health."
+
       - alert: OttlaLagUnknown
         expr: >-
           (group by (kafka_cluster) (up{job="kafka-exporter"}) unless on (kafka_cluster) ottla_cluster_broker_answered)

@@ -73,6 +73,28 @@ consoleTest('groups: members, and a group that stands still', async ({ page, clu
   await shows(page, 'Trend: stalled')
 })
 
+consoleTest(
+  'groups: a queue without members falls behind, and removed records stay visible',
+  { only: 'one' },
+  async ({ page, cluster, open, check }) => {
+    await fill(cluster, 'left')
+    await cluster.ottla(['queue', 'work', 'left', '-g', 'left.jobs', '-n', 1, '--', 'true'])
+    await seek(cluster, 'left.late', 'left', 1)
+    const admin = cluster.kafka().admin()
+    await admin.connect()
+    await admin.deleteTopicRecords({ topic: 'left', partitions: [{ partition: 0, offset: '4' }] })
+    await admin.disconnect()
+    await seek(cluster, 'left.late', 'left', 10)
+    await open('/console/groups?q=left.')
+    await hasTexts(page.locator('tbody td:first-child .badge.warn'), ['3 removed unread', '3 removed unread'])
+    await shows(page.locator('tbody .trend.warn'), 'stalled')
+    await check()
+    await follow(page, 'left.late')
+    await shows(page, 'before the group had read them: 3.')
+    await check()
+  },
+)
+
 consoleTest('groups: a user sees and does only what the ACLs allow', { only: 'three' }, async ({ cluster, as }) => {
   await Promise.all(['hers', 'hidden'].map(topic => fill(cluster, topic)))
   await seek(cluster, 'ann.g', 'hers', 8)

@@ -35,6 +35,7 @@ pub mod txn;
 pub mod share_state;
 
 pub use group::command::{GroupClient, GroupReply, GroupToken, MemberHeartbeat, ShardCommand};
+pub use group::committed::LogStartOffsets;
 pub use group::event::{MemberEvent, MemberEventKind};
 pub use group::history::RebalanceHistory;
 pub use group::shard::GroupShard;

@@ -14,6 +14,8 @@ mod counts;
 
 mod spans;
 
+mod stall;
+
 mod order;
 
 mod header_time;
@@ -37,3 +39,4 @@ pub use refusal::QueueRefusal;
 pub use rules::{QueueRules, RetryBackoff, TimeRule};
 pub use sessions::{SessionPartition, ShareSessionContext, ShareSessionKey, ShareSessionTable};
 pub use spans::LockHolder;
+pub use stall::{QueueWork, StallClock};

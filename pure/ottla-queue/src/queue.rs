@@ -17,6 +17,7 @@ use crate::notices::{PendingNotices, QueueNotice};
 use crate::order::KeyOrder;
 use crate::rules::QueueRules;
 use crate::spans::{SpanMap, SpanState};
+use crate::stall::QueueWork;
 
 mod acknowledge;
 mod acquire;
@@ -59,6 +60,8 @@ pub struct SharedQueue {
     /// letter must be written even if its record is deleted.
     dead: BTreeMap<i64, DeadRange>,
     given_up: u64,
+    /// The unfinished records that retention or DeleteRecords has removed since the group's start offset was set.
+    removed_unread: u64,
     totals: QueueTotals,
     notices: PendingNotices,
 }
@@ -91,6 +94,20 @@ impl SharedQueue {
             dead_unwritten: self.dead.values().map(|range| length(&range.offsets)).sum(),
             ..QueueCounts::default()
         }
+    }
+
+    /// How far the queue has got, and which of the records below `upper` are due.
+    pub fn work(&self, upper: i64) -> QueueWork {
+        let sums = self.spans.sums();
+        let finished = self.spans.start() + sums.finished;
+        let begun = sums.held + sums.persisting + sums.backing_off;
+        let waiting = sums.delayed + sums.blocked + sums.archiving;
+        QueueWork { finished, ready: (upper - finished - begun - waiting).max(0), begun }
+    }
+
+    /// The count of removed records that is stored with each write.
+    pub fn removed_unread(&self) -> u64 {
+        self.removed_unread
     }
 
     /// Returns how many records each kind of event has affected since the last call, and resets these counters.

@@ -33,6 +33,7 @@ use crate::phase::{NodePhase, PhaseSender};
 use crate::resource_limits::ResourceLimits;
 use crate::security::keyring::Keyring;
 use crate::security::users;
+use crate::stall_watch::watch_stalls;
 
 mod damaged_files;
 mod start_error;
@@ -181,6 +182,7 @@ impl<E: Env> Broker<E> {
         tasks.tasks.extend(start_coordinators(&node));
         tasks.drivers.extend(node.coordinators.markers.start());
         tasks.drivers.extend(node.coordinators.rebalances.start());
+        tasks.drivers.push(env.spawn_lasting("stall watch", watch_stalls(Arc::clone(&node))));
         Ok(Broker { node, listening, phase, controller_phase, bound, tasks, schemas: None })
     }
 

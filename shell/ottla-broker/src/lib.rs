@@ -96,6 +96,10 @@ mod founding;
 
 mod rejected_batches;
 
+mod refusal_log;
+
+mod new_producers;
+
 mod fetch_session;
 
 mod record_times;
@@ -107,6 +111,8 @@ mod drivers;
 mod node;
 
 mod api;
+
+mod stall_watch;
 
 mod net;
 

@@ -25,7 +25,9 @@ use crate::fetch_session::FetchSessions;
 use crate::log::DataDirs;
 use crate::loggers::Loggers;
 use crate::meters::NodeMeters;
+use crate::new_producers::NewProducers;
 use crate::record_times::RecordTimes;
+use crate::refusal_log::RefusalLog;
 use crate::rejected_batches::RejectedBatches;
 use crate::security::audit::AuditLog;
 use crate::security::quotas::QuotaLedger;
@@ -53,6 +55,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) record_times: tokio::sync::Mutex<RecordTimes>,
     /// Rejected batches of idempotent producers. Later batches must wait until these have been retried.
     pub(crate) rejected_batches: RejectedBatches,
+    pub(crate) refusals: RefusalLog,
+    pub(crate) new_producers: NewProducers,
     pub(crate) security: NodeSecurity,
     /// The metadata quorum.
     pub(crate) raft: Arc<RaftDriver<E>>,
@@ -84,6 +88,11 @@ pub(crate) struct NodeSecurity {
 }
 
 impl<E: Env> Node<E> {
+    /// The producer states of all replicas on this node. A producer counts once for each partition, as in Kafka.
+    pub(crate) fn producer_count(&self) -> usize {
+        self.data_dirs.partitions().iter().map(|log| log.producer_count()).sum()
+    }
+
     /// Handles for another driver.
     pub(crate) fn handles(&self) -> NodeHandles<E> {
         NodeHandles {

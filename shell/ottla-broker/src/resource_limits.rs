@@ -49,8 +49,7 @@ impl ResourceLimits {
         files: Option<u64>,
         is_broker: bool,
     ) -> ResourceLimits {
-        let own = memory.map_or(MEMORY_MAX, |memory| (memory / MEMORY_PARTS).min(MEMORY_MAX));
-        let budget = u64::try_from(budget).unwrap_or(own);
+        let budget = budget_bytes(budget, memory);
         let files = files.unwrap_or(u64::MAX);
         let log_files = (files / LOG_FILES_PARTS).min(LOG_FILES_MAX);
         // Readers may still use files that the log has closed: allow for half as many again.
@@ -68,6 +67,12 @@ impl ResourceLimits {
             controller_connections: whole(controller),
         }
     }
+}
+
+/// The budget in bytes. The arguments are those of [`ResourceLimits::new`].
+pub(crate) fn budget_bytes(budget: i64, memory: Option<u64>) -> u64 {
+    let own = memory.map_or(MEMORY_MAX, |memory| (memory / MEMORY_PARTS).min(MEMORY_MAX));
+    u64::try_from(budget).unwrap_or(own)
 }
 
 #[cfg(test)]

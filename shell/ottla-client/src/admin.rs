@@ -39,7 +39,7 @@ mod waits;
 pub use acls::{AclBinding, AclFilter, AclNames};
 pub use cluster::{BrokerListing, ClusterDescription, Quorum, QuorumReplica};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource};
-pub use groups::{GroupDescription, GroupListing, GroupMember};
+pub use groups::{GroupDescription, GroupListing, GroupMember, assigned_partitions};
 pub use lag::{PartitionLag, UnreadRecords};
 pub use losses::{AcceptedLoss, LossOutcome};
 pub use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_broker::callers::HttpCaller;
 use ottla_client::Admin;
-use ottla_client::admin::{GroupCourse, GroupOverview, GroupTrends};
+use ottla_client::admin::{GroupCourse, GroupOverview, GroupTrends, UnreadRecords};
 use ottla_console::name::DisplayName;
 use ottla_console::pages::groups::{
     GroupEventLine, GroupLine, GroupPage, GroupPartitionLine, GroupTopicLine, GroupTotals,
@@ -116,7 +116,7 @@ impl<'a> VisibleGroup<'a> {
     }
 
     pub(super) fn is_falling_behind(&self) -> bool {
-        GroupLine::is_falling_behind(self.trend, self.group.members.len())
+        GroupLine::is_falling_behind(self.trend, self.group.members.len(), self.group.is("share"))
     }
 
     fn line(&self) -> GroupLine {
@@ -140,6 +140,8 @@ impl<'a> VisibleGroup<'a> {
             read_rate: self.read_rate.into(),
             lag: self.lag.into(),
             lag_ms: self.lag_ms.into(),
+            uncommitted: group.uncommitted().into(),
+            removed_unread: group.removed_unread().into(),
             trend: self.trend,
             course: Sparkline(
                 self.course.iter().flat_map(|course| course.lags()).map(|lag| lag as f64).collect(),
@@ -164,12 +166,13 @@ async fn list(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<G
             format!("the file would lack the offsets of {id}: {error}"),
         ));
     }
+    let readers = || groups.iter().filter(|one| !one.group.partitions.is_empty());
     let totals = GroupTotals {
         groups: groups.len(),
         with_members: groups.iter().filter(|one| !one.group.members.is_empty()).count(),
         falling_behind: groups.iter().filter(|one| one.is_falling_behind()).count(),
-        lag: groups.iter().filter_map(|one| one.lag).reduce(i64::saturating_add).into(),
-        worst_lag_ms: groups.iter().filter_map(|one| one.lag_ms).max().into(),
+        lag: UnreadRecords::total(readers().map(|one| one.lag)).into(),
+        worst_lag_ms: UnreadRecords::oldest(readers().map(|one| one.lag_ms)).into(),
     };
     groups.retain(|one| {
         query.matches(&one.group.listing.group)
@@ -295,12 +298,14 @@ fn topics(group: &GroupOverview) -> Vec<GroupTopicLine> {
 }
 
 fn members(group: &GroupOverview) -> Vec<MemberLine> {
-    let mut members: Vec<_> = group.members.iter().map(|member| (member, None::<i64>)).collect();
+    let mut members: Vec<_> = group.members.iter().map(|member| (member, Vec::new())).collect();
     // The members of a share group share their partitions, so no member has a lag of its own.
     let rows = group.partitions.iter().filter(|_| !group.is("share"));
-    for (at, unread) in rows.filter_map(|row| row.member.zip(row.unread())) {
-        members[at].1 = Some(members[at].1.unwrap_or(0).saturating_add(unread));
+    for (at, row) in rows.filter_map(|row| Some((row.member?, row))) {
+        members[at].1.push(row.unread());
     }
+    let mut members: Vec<_> =
+        members.into_iter().map(|(member, lags)| (member, UnreadRecords::total(lags))).collect();
     if members.len() > ROWS_MAX {
         members.sort_by_key(|(_, lag)| Reverse(*lag));
     }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use ottla_broker::activity::ActivitySample;
+use ottla_client::admin::UnreadRecords;
 use ottla_config::{Advertised, HostPort, SecurityProtocol};
 use ottla_console::name::DisplayName;
 use ottla_console::pages::overview::{BusyTopic, FirstSteps, OverviewPage, SlowGroup};
@@ -105,8 +106,8 @@ fn groups(call: &HttpCall, stats: &ClusterStats) -> Vec<SlowGroup> {
         SlowGroup {
             id: DisplayName::of(id),
             members: DisplayCount::of(group.members),
-            lag: topics.iter().filter_map(|read| read.records).reduce(i64::saturating_add).into(),
-            lag_ms: topics.iter().filter_map(|read| read.millis).max().into(),
+            lag: UnreadRecords::total(topics.iter().map(|read| read.records)).into(),
+            lag_ms: UnreadRecords::oldest(topics.iter().map(|read| read.millis)).into(),
         }
     });
     lines.collect()

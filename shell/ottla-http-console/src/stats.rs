@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use ottla_broker::Monitor;
 use ottla_broker::activity::{ActivitySample, NodeActivity, SAMPLE_EVERY_MS, TopicActivity};
 use ottla_broker::callers::HttpCaller;
-use ottla_client::admin::{GroupOverview, GroupSurvey, PartitionLag};
+use ottla_client::admin::{GroupOverview, GroupSurvey, PartitionLag, UnreadRecords};
 use ottla_client::{Admin, Client, Lane, Target};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
@@ -271,7 +271,8 @@ impl StatsCollector {
 
 /// Copies the names, because each string of a survey would keep a whole response buffer alive.
 fn backlog(group: &GroupOverview) -> (Str, GroupBacklog) {
-    let read = group.topics().filter(|(_, rows)| rows.iter().any(|row| row.committed.is_some()));
+    let is_read = |row: &PartitionLag| row.committed.is_some() || row.uncommitted() > Some(0);
+    let read = group.topics().filter(|(_, rows)| rows.iter().any(is_read));
     let topics = read.map(|(topic, rows)| {
         let (records, millis) = lag_of(rows);
         TopicBacklog { topic: topic.detach(), records, millis }
@@ -282,9 +283,8 @@ fn backlog(group: &GroupOverview) -> (Str, GroupBacklog) {
 
 /// The unread records of some partitions, and the age of the oldest.
 pub(crate) fn lag_of(rows: &[PartitionLag]) -> (Option<i64>, Option<i64>) {
-    let unread = rows.iter().filter_map(PartitionLag::unread).reduce(i64::saturating_add);
-    let oldest = rows.iter().filter_map(|row| row.behind_ms).max();
-    (unread, oldest.filter(|ms| *ms > 0 || rows.iter().all(PartitionLag::is_timed)))
+    let unread = UnreadRecords::total(rows.iter().map(PartitionLag::unread));
+    (unread, UnreadRecords::oldest(rows.iter().map(|row| row.behind_ms)))
 }
 
 /// The nearest multiple of the time between samples.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_broker::activity::TopicActivity;
+use ottla_client::admin::UnreadRecords;
 use ottla_client::{Admin, NewTopic};
 use ottla_config::units;
 use ottla_console::command::ShellCommand;
@@ -57,8 +58,8 @@ async fn list(call: Arc<HttpCall>) -> HttpResult<TopicsPage> {
     let mut readers = BTreeMap::<&str, (usize, Option<i64>)>::new();
     for (_, group) in stats.groups.iter().filter(|(id, _)| call.may(Describe, Group, id)) {
         for read in &group.topics {
-            let (count, worst) = readers.entry(&read.topic).or_default();
-            (*count, *worst) = (*count + 1, read.millis.max(*worst));
+            let (count, worst) = readers.entry(&read.topic).or_insert((0, Some(0)));
+            (*count, *worst) = (*count + 1, UnreadRecords::oldest([read.millis, *worst]));
         }
     }
     let visible: Vec<_> =

@@ -268,6 +268,11 @@ impl<E: Env> PartitionLog<E> {
         self.state.lock().segments.list.len()
     }
 
+    /// The number of producer ids whose state the log keeps.
+    pub fn producer_count(&self) -> usize {
+        self.state.lock().derived.producers.len()
+    }
+
     /// The state of all producers, by producer id.
     pub fn producers(&self) -> Vec<(i64, ProducerState)> {
         let state = self.state.lock();

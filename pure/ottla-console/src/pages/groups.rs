@@ -25,7 +25,7 @@ pub struct GroupsPage {
 pub struct GroupTotals {
     pub groups: usize,
     pub with_members: usize,
-    /// The number of groups whose lag grows, or that commit nothing although they have members.
+    /// The number of groups whose lag grows, or that have stalled: see [`GroupLine::is_falling_behind`].
     pub falling_behind: usize,
     pub lag: DisplayCount,
     pub worst_lag_ms: DisplayDuration,
@@ -44,6 +44,10 @@ pub struct GroupLine {
     pub read_rate: DisplayRate,
     pub lag: DisplayCount,
     pub lag_ms: DisplayDuration,
+    /// The records in partitions without a committed offset. The lag leaves them out.
+    pub uncommitted: DisplayCount,
+    /// The records that retention or DeleteRecords has removed before the group read them.
+    pub removed_unread: DisplayCount,
     pub trend: Option<&'static str>,
     #[serde(skip)]
     pub course: Sparkline,
@@ -167,12 +171,19 @@ impl GroupLine {
         }
     }
 
-    pub fn is_falling_behind(trend: Option<&str>, members: usize) -> bool {
-        members > 0 && matches!(trend, Some("growing" | "stalled"))
+    /// Workers over HTTP and consumers that assign their own partitions are no members, so a growing lag counts without members.
+    /// A stalled consumer group without members does not count, because such groups are often left behind. The jobs of a queue
+    /// always wait for somebody.
+    pub fn is_falling_behind(trend: Option<&str>, members: usize, is_queue: bool) -> bool {
+        trend == Some("growing") || trend == Some("stalled") && (members > 0 || is_queue)
     }
 
     fn trend_tone(&self) -> &'static str {
-        if Self::is_falling_behind(self.trend, self.members) { "warn" } else { "" }
+        if Self::is_falling_behind(self.trend, self.members, self.kind == "share") {
+            "warn"
+        } else {
+            ""
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{Str, Uuid};
 
+use crate::group::committed::LogStartOffsets;
 use crate::group::share::command::{ShareGroupCommand, ShareGroupReply};
 use crate::group::streams::{StreamsCommand, StreamsReply};
 pub use crate::machine::RequestToken as GroupToken;
@@ -97,6 +98,7 @@ pub enum ShardCommand {
         token: GroupToken,
         version: i16,
         request: OffsetCommitRequest,
+        log_starts: LogStartOffsets,
     },
     /// Like `OffsetCommit`, but as part of the producer's transaction. The offsets take effect when the transaction commits.
     TransactionalOffsetCommit {
@@ -104,6 +106,7 @@ pub enum ShardCommand {
         version: i16,
         producer: TransactionalProducer,
         request: OffsetCommitRequest,
+        log_starts: LogStartOffsets,
     },
     /// Fetches committed offsets. The caller has resolved the topics: each has its name and, if known, its id.
     OffsetFetch {

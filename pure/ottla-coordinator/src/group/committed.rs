@@ -19,7 +19,22 @@ pub struct CommittedOffset {
     pub expire_timestamp_ms: Option<i64>,
     /// Id of the topic; zero if the record has none.
     pub topic_id: Uuid,
+    /// The offsets that the group has passed after retention or DeleteRecords had removed their records. Each commit takes the
+    /// count over from the previous one.
+    pub removed_unread: u64,
 }
+
+impl CommittedOffset {
+    /// The value of `removed_unread` for a commit of `next` that follows this one, while the partition begins at `log_start`.
+    pub(crate) fn removed_unread_at(&self, next: i64, log_start: i64) -> u64 {
+        let passed =
+            if self.offset < 0 { 0 } else { next.min(log_start).max(self.offset) - self.offset };
+        self.removed_unread.saturating_add(passed.unsigned_abs())
+    }
+}
+
+/// Log start offsets by topic id and partition. A commit needs those that are above the group's previous offsets.
+pub type LogStartOffsets = BTreeMap<(Uuid, i32), i64>;
 
 /// Offsets of one group, by topic and partition.
 pub type TopicOffsets = BTreeMap<Str, BTreeMap<i32, CommittedOffset>>;

@@ -31,10 +31,14 @@ pub enum MemberEventKind {
     Left {
         reason: Option<Str>,
     },
+    /// A static member of a consumer group (KIP-848) has left, and keeps its partitions until its session expires. The group does
+    /// not rebalance.
+    LeftTemporarily,
     /// The member's session has expired. The timeout is `None` for the protocol of KIP-848, where the broker sets it and not the
     /// client.
     SessionTimeout {
         timeout_ms: Option<i32>,
+        is_static: bool,
     },
     /// The member has not joined again, or not given up its partitions, within its rebalance timeout.
     RebalanceTimeout {
@@ -59,6 +63,7 @@ impl MemberEventKind {
             Self::Rejoined { .. } => "rejoined",
             Self::Restarted => "restarted",
             Self::Left { .. } => "left",
+            Self::LeftTemporarily => "left_temporarily",
             Self::SessionTimeout { .. } => "session_timeout",
             Self::RebalanceTimeout { .. } => "rebalance_timeout",
             Self::SyncTimeout => "sync_timeout",
@@ -71,6 +76,11 @@ impl MemberEventKind {
     /// Advice for the operator on how to fix the cause of the event. `None` for an ordinary event.
     pub fn fix(&self) -> Option<&'static str> {
         match self {
+            // A static member never leaves a classic group. When `max.poll.interval.ms` has passed, it only stops its heartbeats.
+            Self::SessionTimeout { is_static: true, .. } => Some(
+                "If the static member's process runs, it has not polled in time: take fewer records at once, or raise \
+                 max.poll.interval.ms. If it was stopped, start it again within the session timeout.",
+            ),
             Self::SessionTimeout { .. } => Some(
                 "If the process has died or was stopped, let it disconnect on SIGTERM. If it runs, its handler has outlasted the \
                  session: in kafkajs, call heartbeat() during long work or raise sessionTimeout.",
@@ -123,11 +133,16 @@ impl fmt::Display for MemberEventKind {
             Self::Restarted => out.write_str("the static member restarted"),
             Self::Left { reason: None } => out.write_str("the member left"),
             Self::Left { reason: Some(reason) } => write!(out, "the member left: {reason}"),
-            Self::SessionTimeout { timeout_ms: Some(ms) } => {
-                write!(out, "the member sent no heartbeat for its session timeout of {ms} ms")
-            }
-            Self::SessionTimeout { timeout_ms: None } => {
-                out.write_str("the member sent no heartbeat for group.consumer.session.timeout.ms")
+            Self::LeftTemporarily => out.write_str(
+                "the static member left and keeps its partitions: it was closed, or max.poll.interval.ms has passed",
+            ),
+            Self::SessionTimeout { timeout_ms, is_static } => {
+                let member = if *is_static { "static member" } else { "member" };
+                write!(out, "the {member} sent no heartbeat for ")?;
+                match timeout_ms {
+                    Some(ms) => write!(out, "its session timeout of {ms} ms"),
+                    None => out.write_str("group.consumer.session.timeout.ms"),
+                }
             }
             Self::RebalanceTimeout { timeout_ms } => {
                 write!(out, "the member took no part in a rebalance for {timeout_ms} ms")

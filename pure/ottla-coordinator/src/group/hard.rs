@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::OffsetCommitValue;
+use ottla_protocol::private_fields::RemovedUnread;
 use ottla_protocol::{Str, Uuid};
 
 use crate::group::committed::{CommittedOffset, ShardOffsets};
@@ -214,5 +215,6 @@ fn committed(record_offset: i64, value: &OffsetCommitValue) -> CommittedOffset {
         commit_timestamp_ms: value.commit_timestamp,
         expire_timestamp_ms: Some(value.expire_timestamp).filter(|ms| *ms != -1),
         topic_id: value.topic_id,
+        removed_unread: RemovedUnread::among(&value.unknown_tagged_fields).unwrap_or(0),
     }
 }

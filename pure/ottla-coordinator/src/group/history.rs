@@ -26,7 +26,9 @@ const REST_MS: i64 = 180_000;
 /// The minimum time between two leaves of a client that can be caused by `max.poll.interval.ms`. Clients require that setting to be
 /// at least the session timeout, which is six seconds or more.
 const LEAVE_GAP_MIN_MS: i64 = 6_000;
-const REPEATED_LEAVE_FIX: &str = "This client keeps leaving. Unless its process restarts, it has not polled in time: take fewer \
+/// The maximum number of leave requests that are remembered for all groups together.
+const LEAVES_MAX: usize = 2_000;
+const REPEATED_LEAVE_FIX: &str = "This client keeps leaving while its process runs, so it has not polled in time: take fewer \
                                   records at once, or raise max.poll.interval.ms.";
 
 #[derive(Debug, Default)]
@@ -34,6 +36,17 @@ pub struct RebalanceHistory {
     groups: BTreeMap<Str, GroupHistory>,
     /// The groups by the time of their last event.
     by_age: BTreeSet<(i64, Str)>,
+    /// The oldest comes first.
+    leaves: VecDeque<LeaveRequest>,
+}
+
+/// A request to leave a group, and the connection on which it came.
+#[derive(Debug)]
+struct LeaveRequest {
+    at_ms: i64,
+    group: String,
+    member_id: String,
+    connection: String,
 }
 
 #[derive(Debug, Default)]
@@ -58,12 +71,16 @@ impl RebalanceHistory {
             reason: shortened(&event.kind.to_string()),
             fix: event.kind.fix().unwrap_or_default().to_owned(),
         };
+        let is_unexplained = matches!(
+            event.kind,
+            MemberEventKind::Left { reason: None } | MemberEventKind::LeftTemporarily
+        );
+        if is_unexplained && self.has_left_before(&shortened(&event.group), &shown.member_id) {
+            REPEATED_LEAVE_FIX.clone_into(&mut shown.fix);
+        }
         let group = self.groups.entry(event.group.clone()).or_default();
         self.by_age.remove(&(group.last_ms, event.group.clone()));
         self.by_age.insert((now.mono_ms, event.group.clone()));
-        if event.kind == (MemberEventKind::Left { reason: None }) && group.has_left_before(&shown) {
-            REPEATED_LEAVE_FIX.clone_into(&mut shown.fix);
-        }
         group.add(now.mono_ms, &event.kind, shown.clone());
         if self.groups.len() > GROUPS_MAX
             && let Some((_, oldest)) = self.by_age.pop_first()
@@ -71,6 +88,36 @@ impl RebalanceHistory {
             self.groups.remove(&oldest);
         }
         shown
+    }
+
+    /// Remembers the connection of a request to leave. Call it before the coordinator handles the request.
+    pub fn add_leave(&mut self, now: Now, group: &str, member_id: &str, connection: String) {
+        if self.leaves.len() == LEAVES_MAX {
+            self.leaves.pop_front();
+        }
+        let group = shortened(group);
+        let member_id = shortened(member_id);
+        self.leaves.push_back(LeaveRequest { at_ms: now.mono_ms, group, member_id, connection });
+    }
+
+    /// Whether the connection on which this member has just left had already left the group twice in the last minutes, with at
+    /// least `LEAVE_GAP_MIN_MS` between its leaves.
+    ///
+    /// librdkafka leaves its group without giving a reason when `max.poll.interval.ms` has passed, and joins again at its next
+    /// poll. A consumer that shuts down sends the same request, and the consumers of a rolling deployment often share their client
+    /// id and their host. But a connection ends with its process, so only a consumer that still runs can leave on it again.
+    fn has_left_before(&self, group: &str, member_id: &str) -> bool {
+        let mut leaves = self.leaves.iter().rev().filter(|leave| leave.group == group);
+        let Some(last) = leaves.find(|leave| leave.member_id == member_id) else { return false };
+        let mut later_ms = last.at_ms;
+        let mut count = 0;
+        for earlier in leaves.filter(|leave| leave.connection == last.connection) {
+            if (LEAVE_GAP_MIN_MS..=RECENT_MS).contains(&(later_ms - earlier.at_ms)) {
+                later_ms = earlier.at_ms;
+                count += 1;
+            }
+        }
+        count >= 2
     }
 
     pub fn events(&self, group: &str) -> Vec<GroupEvent> {
@@ -84,26 +131,6 @@ impl RebalanceHistory {
 }
 
 impl GroupHistory {
-    /// Whether this client has already left the group twice in the last minutes, with at least `LEAVE_GAP_MIN_MS` between its
-    /// leaves.
-    ///
-    /// librdkafka leaves its group without giving a reason when `max.poll.interval.ms` has passed, and joins again at its next
-    /// poll. Only the repetition distinguishes that from a normal shutdown of the consumer.
-    fn has_left_before(&self, leave: &GroupEvent) -> bool {
-        let mut later_ms = leave.time_ms;
-        let mut count = 0;
-        for earlier in self.events.iter().rev() {
-            let is_same = earlier.reason == leave.reason
-                && earlier.client_id == leave.client_id
-                && earlier.host == leave.host;
-            if is_same && (LEAVE_GAP_MIN_MS..=RECENT_MS).contains(&(later_ms - earlier.time_ms)) {
-                later_ms = earlier.time_ms;
-                count += 1;
-            }
-        }
-        count >= 2
-    }
-
     fn add(&mut self, now_ms: i64, kind: &MemberEventKind, shown: GroupEvent) {
         self.last_ms = now_ms;
         // A rejected client retries at once. Its repeated events must not evict the rebalances from the history.
@@ -121,7 +148,8 @@ impl GroupHistory {
         }
         let needs_fix = !shown.fix.is_empty();
         self.events.push_back(shown);
-        if !is_refusal {
+        // A static member that restarts causes no rebalance.
+        if !is_refusal && (needs_fix || *kind != MemberEventKind::LeftTemporarily) {
             count(&mut self.minutes_ms, now_ms, 60_000, MINUTES_MIN);
             if needs_fix {
                 count(&mut self.timeouts_ms, now_ms, BURST_MS, TIMEOUTS_MIN);
@@ -172,7 +200,7 @@ mod tests {
     #[test]
     fn timeouts_and_endless_joins_are_restless_and_a_deployment_is_not() {
         let mut history = RebalanceHistory::default();
-        let timeout = MemberEventKind::SessionTimeout { timeout_ms: Some(6000) };
+        let timeout = MemberEventKind::SessionTimeout { timeout_ms: Some(6000), is_static: false };
         for second in 400..450 {
             add(&mut history, "deployed", second, MemberEventKind::Joined);
             add(&mut history, "crashed", 400, timeout.clone());
@@ -186,15 +214,34 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_keeps_leaving_without_a_reason_gets_a_fix() {
-        let mut history = RebalanceHistory::default();
-        for round in 0..5 {
-            add(&mut history, "slow", round * 9, MemberEventKind::Left { reason: None });
-            add(&mut history, "stopped", round, MemberEventKind::Left { reason: None });
+    fn a_connection_that_keeps_leaving_gets_a_fix_and_a_rolling_deployment_gets_none() {
+        for kind in [MemberEventKind::Left { reason: None }, MemberEventKind::LeftTemporarily] {
+            let mut history = RebalanceHistory::default();
+            for round in 0..5 {
+                let leaves =
+                    [("slow", round * 9, 0), ("quick", round, 0), ("deployed", round * 9, round)];
+                for (group, second, port) in leaves {
+                    let now = Now { mono_ms: second * 1000, wall_ms: 0 };
+                    history.add_leave(now, group, "m", format!("10.0.0.1:{port}"));
+                    add(&mut history, group, second, kind.clone());
+                }
+            }
+            let fixes =
+                |group| Vec::from_iter(history.events(group).iter().map(|one| !one.fix.is_empty()));
+            assert_eq!(fixes("slow"), [false, false, true, true, true]);
+            assert_eq!([fixes("quick"), fixes("deployed")], [[false; 5]; 2]);
+            assert_eq!(Vec::from_iter(history.rebalancing_groups(40_000)), ["slow"]);
         }
-        let fixes = Vec::from_iter(history.events("slow").iter().map(|one| !one.fix.is_empty()));
-        assert_eq!(fixes, [false, false, true, true, true]);
-        assert_eq!(Vec::from_iter(history.rebalancing_groups(40_000)), ["slow"]);
+    }
+
+    #[test]
+    fn the_timeout_of_a_static_member_points_to_its_poll_interval() {
+        let fix =
+            MemberEventKind::SessionTimeout { timeout_ms: None, is_static: true }.fix().unwrap();
+        assert_eq!(
+            ["max.poll.interval.ms", "kafkajs"].map(|word| fix.contains(word)),
+            [true, false]
+        );
     }
 
     #[test]

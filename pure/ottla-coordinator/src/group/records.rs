@@ -1,5 +1,5 @@
-//! Encodes and decodes the records of `__consumer_offsets`, byte for byte as Kafka 4 writes them. The one
-//! exception is an offset with a retention time of its own ([`OffsetExpiry`]).
+//! Encodes and decodes the records of `__consumer_offsets`, byte for byte as Kafka 4 writes them. The only
+//! exceptions are two tagged fields of an offset: [`OffsetExpiry`] and [`RemovedUnread`].
 //!
 //! A key is the record type (i16) and the key message in version 0. A value is its version (i16) and the message in
 //! that version.
@@ -9,8 +9,8 @@ use ottla_protocol::messages::group_metadata_value::MemberMetadata;
 use ottla_protocol::messages::{
     GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
 };
-use ottla_protocol::private_fields::OffsetExpiry;
-use ottla_protocol::{Decoder, Encoder, Message, Str};
+use ottla_protocol::private_fields::{OffsetExpiry, RemovedUnread};
+use ottla_protocol::{Decoder, Encoder, Message, RawTaggedField, Str};
 
 use crate::group::committed::CommittedOffset;
 use crate::group::consumer::{ConsumerRecord, records as consumer};
@@ -120,11 +120,18 @@ pub(crate) fn offset_commit(
         metadata: offset.metadata.clone(),
         commit_timestamp: offset.commit_timestamp_ms,
         topic_id: offset.topic_id,
-        unknown_tagged_fields: expiry.into_iter().collect(),
+        unknown_tagged_fields: expiry
+            .into_iter()
+            .chain(removed_if_any(offset.removed_unread))
+            .collect(),
         ..Default::default()
     };
     let value = encode(OFFSET_COMMIT_VERSION, &value, OFFSET_COMMIT_VERSION);
     CoordinatorRecord { key: offset_key(group, topic, partition), value: Some(value) }
+}
+
+pub(crate) fn removed_if_any(offsets: u64) -> Option<RawTaggedField> {
+    (offsets > 0).then(|| RemovedUnread::field(offsets))
 }
 
 /// Moves the expiry time from Ottla's tagged field to `expire_timestamp`, where version 1 of the record has it.

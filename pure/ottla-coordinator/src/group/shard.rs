@@ -22,6 +22,7 @@ use crate::group::event::MemberEvent;
 use crate::group::hard::{Hard, StoredGroup};
 use crate::group::metadata::GroupMetadata;
 use crate::group::offsets;
+use crate::group::offsets::commit::Commit;
 use crate::group::soft::{GroupSoftState, LiveGroups};
 use crate::group::step::GroupStep;
 use crate::group::undo::{AfterUndo, GroupDecision, GroupUndo};
@@ -138,15 +139,21 @@ impl GroupShard {
                 let reply = share::carry_out(groups, &self.hard, step, token, &group, command);
                 step.complete(token, GroupReply::Share(reply));
             }
-            ShardCommand::OffsetCommit { token, version, request } => {
-                offsets::commit::commit(groups, &self.hard, step, token, version, &request);
-                groups.forget_idle(&request.group_id);
+            ShardCommand::OffsetCommit { token, version, request, log_starts } => {
+                let commit = Commit { token, version, request, log_starts };
+                offsets::commit::commit(groups, &self.hard, step, &commit);
+                groups.forget_idle(&commit.request.group_id);
             }
-            ShardCommand::TransactionalOffsetCommit { token, version, producer, request } => {
-                offsets::commit::commit_in_transaction(
-                    groups, &self.hard, step, token, version, producer, &request,
-                );
-                groups.forget_idle(&request.group_id);
+            ShardCommand::TransactionalOffsetCommit {
+                token,
+                version,
+                producer,
+                request,
+                log_starts,
+            } => {
+                let commit = Commit { token, version, request, log_starts };
+                offsets::commit::commit_in_transaction(groups, &self.hard, step, producer, &commit);
+                groups.forget_idle(&commit.request.group_id);
             }
             ShardCommand::OffsetFetch { token, image, require_stable, group } => {
                 let response = offsets::fetch::fetch(&self.hard, &image, require_stable, &group);

@@ -85,6 +85,7 @@ pub(super) fn decide(
                 stamp,
                 progress: ShareProgress::at(start_offset),
                 is_narrow: false,
+                first_unfinished: None,
             }))
         }
         (_, None) => done(StateChange::Nothing),
@@ -95,7 +96,13 @@ pub(super) fn decide(
         (StateOperation::Delete { .. }, Some(_)) => done(StateChange::Removed),
         (StateOperation::Summarize, Some(stored)) => {
             let leader_epoch = stored.leader_epoch.max(0);
-            Ok((StoredShare { leader_epoch, ..stored.clone() }, StateChange::Nothing))
+            let start = stored.progress.start_offset;
+            let first_unfinished =
+                Some(ranges.first_unfinished(start)).filter(|first| *first > start);
+            Ok((
+                StoredShare { leader_epoch, first_unfinished, ..stored.clone() },
+                StateChange::Nothing,
+            ))
         }
         (StateOperation::Read { leader_epoch }, Some(stored)) => {
             let read = StoredShare { leader_epoch, ..stored.clone() };

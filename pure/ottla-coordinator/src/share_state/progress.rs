@@ -17,6 +17,8 @@ pub struct ShareProgress {
     /// The number of records that the group has given up on (rejected, at the delivery limit or expired) since the start offset was
     /// set. It is 0 in a write that gives up on none.
     pub given_up: u64,
+    /// The number of unfinished records that retention or DeleteRecords has removed since the start offset was set.
+    pub removed_unread: u64,
     /// An offset in no range is available, and was never delivered. Merged ranges are sorted and disjoint.
     pub ranges: Vec<StateRange>,
 }
@@ -31,6 +33,13 @@ pub struct StateRange {
     pub count: i16,
 }
 
+impl StateRange {
+    /// Whether the records are acknowledged or archived.
+    pub(super) fn is_finished(&self) -> bool {
+        matches!(self.state, 2 | 4)
+    }
+}
+
 /// Limit for the ranges of one record of the log. Each takes 20 bytes, and a record must fit in a batch of 1 MiB.
 pub const RECORD_RANGES_MAX: usize = 40_000;
 /// The maximum number of ranges of one partition. A delayed record needs at most two: its own, and the range of finished records
@@ -41,7 +50,7 @@ impl ShareProgress {
     /// The progress of a group that starts at this offset, and has not been delivered any record yet.
     pub fn at(start_offset: i64) -> Self {
         let complete_count = if start_offset == -1 { -1 } else { 0 };
-        Self { start_offset, complete_count, given_up: 0, ranges: Vec::new() }
+        Self { start_offset, complete_count, given_up: 0, removed_unread: 0, ranges: Vec::new() }
     }
 
     /// A copy whose ranges are sorted and disjoint.
@@ -59,6 +68,7 @@ impl ShareProgress {
         };
         self.start_offset = self.start_offset.max(write.start_offset);
         self.given_up = self.given_up.max(write.given_up);
+        self.removed_unread = self.removed_unread.max(write.removed_unread);
     }
 }
 

@@ -9,11 +9,11 @@ use std::fmt;
 use ottla_protocol::messages::{
     ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
 };
-use ottla_protocol::private_fields::{GivenUp, JobStamp, SnapshotPart};
+use ottla_protocol::private_fields::{GivenUp, JobStamp, RemovedUnread, SnapshotPart};
 use ottla_protocol::{Decoder, RawTaggedField, Str, Uuid};
 
 use super::progress::{RECORD_RANGES_MAX, ShareProgress, StateRange, batches_of, ranges_of};
-use crate::group::records::{decode_body, decode_value, encode};
+use crate::group::records::{decode_body, decode_value, encode, removed_if_any};
 use crate::record::{CoordinatorRecord, GroupRecordError};
 
 const SNAPSHOT: i16 = 0;
@@ -42,6 +42,9 @@ pub struct StoredShare {
     /// Set only in the result of a read. True if the share coordinator that responded can store only as many ranges as fit into one
     /// record, as Apache Kafka's does.
     pub is_narrow: bool,
+    /// Set only in the result of a summary, if the records at the start offset are finished. A leader's write has the start offset
+    /// from before its own changes, so this is usual.
+    pub first_unfinished: Option<i64>,
 }
 
 pub(super) enum ShareStateRecord {
@@ -87,6 +90,7 @@ impl Default for StoredShare {
             stamp: None,
             progress: ShareProgress::at(-1),
             is_narrow: false,
+            first_unfinished: None,
         }
     }
 }
@@ -114,9 +118,12 @@ pub(super) fn decode(
                     start_offset: $value.start_offset,
                     complete_count: $value.delivery_complete_count,
                     given_up: GivenUp::among(&$value.unknown_tagged_fields).unwrap_or(0),
+                    removed_unread: RemovedUnread::among(&$value.unknown_tagged_fields)
+                        .unwrap_or(0),
                     ranges: ranges_of!($value.state_batches),
                 },
                 is_narrow: false,
+                first_unfinished: None,
             }
         };
     }
@@ -157,6 +164,7 @@ pub(super) fn snapshot(
         stored.stamp.as_ref().map(JobStamp::field),
         given_up_if_any(stored.progress.given_up),
         (parts.len() > 0).then(SnapshotPart::field),
+        removed_if_any(stored.progress.removed_unread),
     ];
     let value = ShareSnapshotValue {
         snapshot_epoch: stored.snapshot_epoch,
@@ -189,14 +197,14 @@ pub(super) fn update(
     merged: &StoredShare,
     write: &ShareProgress,
 ) -> CoordinatorRecord {
-    update_with(key, merged, &write.normalized().ranges, given_up_if_any(write.given_up))
+    update_with(key, merged, &write.normalized().ranges, count_fields(write))
 }
 
 fn update_with(
     key: &ShareStateKey,
     merged: &StoredShare,
     ranges: &[StateRange],
-    field: Option<RawTaggedField>,
+    fields: impl IntoIterator<Item = RawTaggedField>,
 ) -> CoordinatorRecord {
     let value = ShareUpdateValue {
         snapshot_epoch: merged.snapshot_epoch,
@@ -204,7 +212,7 @@ fn update_with(
         start_offset: merged.progress.start_offset,
         delivery_complete_count: merged.progress.complete_count,
         state_batches: batches_of!(share_update_value, ranges),
-        unknown_tagged_fields: field.into_iter().collect(),
+        unknown_tagged_fields: fields.into_iter().collect(),
     };
     let ShareStateKey { group: group_id, topic_id, partition } = key.clone();
     let key = ShareUpdateKey { group_id, topic_id, partition };
@@ -217,6 +225,11 @@ pub(super) fn tombstone(key: &ShareStateKey) -> CoordinatorRecord {
     CoordinatorRecord { key: encode(SNAPSHOT, &key, 0), value: None }
 }
 
-pub(super) fn given_up_if_any(records: u64) -> Option<RawTaggedField> {
+/// The tagged fields for those of Ottla's own counts that are not 0.
+pub(super) fn count_fields(progress: &ShareProgress) -> impl Iterator<Item = RawTaggedField> {
+    given_up_if_any(progress.given_up).into_iter().chain(removed_if_any(progress.removed_unread))
+}
+
+fn given_up_if_any(records: u64) -> Option<RawTaggedField> {
     (records > 0).then(|| GivenUp::field(records))
 }

@@ -17,6 +17,18 @@ impl RangeTree {
         self.ending_from(i64::MIN).collect()
     }
 
+    /// The first offset from `start` on that is not finished.
+    pub(super) fn first_unfinished(&self, start: i64) -> i64 {
+        let mut offset = start;
+        for range in self.ending_from(start) {
+            if range.first_offset > offset || !range.is_finished() {
+                break;
+            }
+            offset = range.last_offset.saturating_add(1);
+        }
+        offset
+    }
+
     /// Forgets the offsets below `start`, and adds ranges that may overlap and have any order.
     pub(super) fn merge(&mut self, start: i64, ranges: &[StateRange]) {
         while let Some(mut first) = self.0.first_entry() {

@@ -7,12 +7,15 @@ use ottla_metadata::controller::Refusal;
 use ottla_protocol::messages::{
     self, read_share_group_state_response as read, write_share_group_state_request as write,
 };
-use ottla_protocol::private_fields::{FollowsRead, GivenUp, JobStamp};
+use ottla_protocol::private_fields::{
+    FirstUnfinished, FollowsRead, GivenUp, JobStamp, RemovedUnread,
+};
 use ottla_protocol::{ErrorCode, Request, Uuid};
 
 use super::operation::{StateAnswer, StateOperation, StateRequest};
 use super::progress::{ShareProgress, batches_of, ranges_of};
-use super::records::{ShareStateKey, StoredShare, given_up_if_any};
+use super::records::{ShareStateKey, StoredShare, count_fields};
+use crate::group::records::removed_if_any;
 
 /// Answers by topic id and partition.
 pub type StateAnswers = BTreeMap<(Uuid, i32), StateAnswer>;
@@ -154,6 +157,7 @@ state_request!(
         state_epoch: result.state_epoch,
         progress: ShareProgress {
             given_up: GivenUp::among(&result.unknown_tagged_fields).unwrap_or(0),
+            removed_unread: RemovedUnread::among(&result.unknown_tagged_fields).unwrap_or(0),
             ranges: ranges_of!(result.state_batches),
             ..ShareProgress::at(result.start_offset)
         },
@@ -174,7 +178,7 @@ state_request!(
         start_offset: progress.start_offset,
         delivery_complete_count: progress.complete_count,
         state_batches: batches_of!(write_share_group_state_request, progress.ranges),
-        unknown_tagged_fields: follows_read.then(FollowsRead::field).into_iter().chain(given_up_if_any(progress.given_up)).collect(),
+        unknown_tagged_fields: follows_read.then(FollowsRead::field).into_iter().chain(count_fields(progress)).collect(),
         ..Default::default()
     },
     |_stored| PartitionResult::default(),
@@ -203,15 +207,17 @@ state_request!(
         leader_epoch: stored.leader_epoch,
         start_offset: stored.progress.start_offset,
         delivery_complete_count: stored.progress.complete_count,
-        unknown_tagged_fields: given_up_if_any(stored.progress.given_up).into_iter().collect(),
+        unknown_tagged_fields: count_fields(&stored.progress).chain(stored.first_unfinished.map(FirstUnfinished::field)).collect(),
         ..Default::default()
     },
     |result| StoredShare {
         state_epoch: result.state_epoch,
         leader_epoch: result.leader_epoch,
+        first_unfinished: FirstUnfinished::among(&result.unknown_tagged_fields),
         progress: ShareProgress {
             complete_count: result.delivery_complete_count,
             given_up: GivenUp::among(&result.unknown_tagged_fields).unwrap_or(0),
+            removed_unread: RemovedUnread::among(&result.unknown_tagged_fields).unwrap_or(0),
             ..ShareProgress::at(result.start_offset)
         },
         ..StoredShare::default()
@@ -220,11 +226,13 @@ state_request!(
 
 /// A state as ReadShareGroupState returns it, without the number of its partition.
 pub fn read_result(stored: &StoredShare) -> read::PartitionResult {
+    let given_up = GivenUp::field(stored.progress.given_up);
+    let removed = removed_if_any(stored.progress.removed_unread);
     read::PartitionResult {
         state_epoch: stored.state_epoch,
         start_offset: stored.progress.start_offset,
         state_batches: batches_of!(read_share_group_state_response, stored.progress.ranges),
-        unknown_tagged_fields: vec![GivenUp::field(stored.progress.given_up)],
+        unknown_tagged_fields: [given_up].into_iter().chain(removed).collect(),
         ..Default::default()
     }
 }
@@ -235,6 +243,7 @@ pub fn write_operation(asked: &write::PartitionData, follows_read: bool) -> Stat
         start_offset: asked.start_offset,
         complete_count: asked.delivery_complete_count,
         given_up: GivenUp::among(&asked.unknown_tagged_fields).unwrap_or(0),
+        removed_unread: RemovedUnread::among(&asked.unknown_tagged_fields).unwrap_or(0),
         ranges: ranges_of!(asked.state_batches),
     };
     StateOperation::Write {

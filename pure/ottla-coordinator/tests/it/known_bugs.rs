@@ -48,7 +48,15 @@ fn after_a_failed_write_the_state_matches_the_log() {
     };
     let token = world.token();
     let offset = commit_request(&ids[0], generation, 8);
-    fail_append(&mut world, ShardCommand::OffsetCommit { token, version: 8, request: offset });
+    fail_append(
+        &mut world,
+        ShardCommand::OffsetCommit {
+            token,
+            version: 8,
+            request: offset,
+            log_starts: Default::default(),
+        },
+    );
     let token = world.token();
     fail_append(
         &mut world,

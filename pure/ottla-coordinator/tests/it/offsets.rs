@@ -47,7 +47,12 @@ pub(crate) fn commit(
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let token = world.token();
-    world.handle(ShardCommand::OffsetCommit { token, version, request });
+    world.handle(ShardCommand::OffsetCommit {
+        token,
+        version,
+        request,
+        log_starts: Default::default(),
+    });
     match world.answer(token) {
         Some(GroupReply::OffsetCommit(response)) => response,
         other => panic!("not an OffsetCommit answer: {other:?}"),
@@ -62,7 +67,13 @@ pub(crate) fn commit_in_transaction(
     let token = world.token();
     let producer = TransactionalProducer { id: producer_id, epoch: 0 };
     let version = 5;
-    world.handle(ShardCommand::TransactionalOffsetCommit { token, version, producer, request });
+    world.handle(ShardCommand::TransactionalOffsetCommit {
+        token,
+        version,
+        producer,
+        request,
+        log_starts: Default::default(),
+    });
     match world.answer(token) {
         Some(GroupReply::OffsetCommit(response)) => {
             error(response.topics[0].partitions[0].error_code)

@@ -71,7 +71,12 @@ fn a_consumer_leaves_the_same_records_as_in_kafka() {
     world.sync(sync);
     world.now.wall_ms = 0x0000_01a2_0495_860f;
     let token = world.token();
-    world.handle(ShardCommand::OffsetCommit { token, version: 10, request: commit_request() });
+    world.handle(ShardCommand::OffsetCommit {
+        token,
+        version: 10,
+        request: commit_request(),
+        log_starts: Default::default(),
+    });
     assert!(matches!(world.answer(token), Some(GroupReply::OffsetCommit(_))));
 
     let expected = [

@@ -138,6 +138,7 @@ fn random_write(random: &mut SplitMix) -> ShareProgress {
         start_offset: random.below(20) as i64,
         complete_count: random.below(9) as i32,
         given_up: random.below(3) as u64,
+        removed_unread: random.below(3) as u64,
         ranges,
     }
 }
@@ -166,7 +167,8 @@ fn model(writes: &[ShareProgress]) -> ShareProgress {
         }
     }
     let given_up = writes.iter().map(|write| write.given_up).max().unwrap();
-    ShareProgress { start_offset, complete_count, given_up, ranges }
+    let removed_unread = writes.iter().map(|write| write.removed_unread).max().unwrap();
+    ShareProgress { start_offset, complete_count, given_up, removed_unread, ranges }
 }
 
 /// In Kafka a late write lowered the start offset and the count (pull requests 23074 and 23112).

@@ -193,10 +193,19 @@ impl StreamsWorld {
         };
         let token = self.world.token();
         self.world.handle(match producer.map(|id| TransactionalProducer { id, epoch: 0 }) {
-            None => ShardCommand::OffsetCommit { token, version: 9, request },
-            Some(producer) => {
-                ShardCommand::TransactionalOffsetCommit { token, version: 5, producer, request }
-            }
+            None => ShardCommand::OffsetCommit {
+                token,
+                version: 9,
+                request,
+                log_starts: Default::default(),
+            },
+            Some(producer) => ShardCommand::TransactionalOffsetCommit {
+                token,
+                version: 5,
+                producer,
+                request,
+                log_starts: Default::default(),
+            },
         });
         match self.world.answer(token) {
             Some(GroupReply::OffsetCommit(answer)) => {

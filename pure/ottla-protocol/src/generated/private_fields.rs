@@ -678,6 +678,103 @@ impl GivenUp {
     }
 }
 
+/// The offsets that retention or DeleteRecords removed before the group had committed or finished them, and that the group has
+/// passed since. The field is left out while the count is 0.
+#[derive(Debug)]
+pub enum RemovedUnread {}
+
+impl RemovedUnread {
+    pub const TAG: u32 = 10060;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(value: u64) -> RawTaggedField {
+        content::field(Self::TAG, &[value])
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<u64> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+/// The first offset that a share group has not finished. The stored start offset is one write older, so it may be lower. The field
+/// is left out if the two are equal.
+#[derive(Debug)]
+pub enum FirstUnfinished {}
+
+impl FirstUnfinished {
+    pub const TAG: u32 = 10061;
+
+    #[inline]
+    pub fn field(value: i64) -> RawTaggedField {
+        content::field(Self::TAG, &[value])
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<i64> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+/// The stored progress of a share group in one partition, from which its backlog is computed. It is left out before the first fetch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueProgress {
+    pub first_unfinished: i64,
+    /// The start offset, plus the finished records after it.
+    pub finished: i64,
+    pub removed_unread: u64,
+}
+
+impl QueueProgress {
+    pub const TAG: u32 = 10062;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(&self) -> RawTaggedField {
+        content::field(Self::TAG, std::slice::from_ref(self))
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<Self> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+impl FieldContent for QueueProgress {
+    fn put(&self, out: &mut Encoder) {
+        self.first_unfinished.put(out);
+        self.finished.put(out);
+        self.removed_unread.put(out);
+    }
+
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            first_unfinished: FieldContent::take(rest)?,
+            finished: FieldContent::take(rest)?,
+            removed_unread: FieldContent::take(rest)?,
+        })
+    }
+}
+
 /// Marks the first and the last record of a state that is too large for one (ADR 45).
 #[derive(Debug)]
 pub enum SnapshotPart {}

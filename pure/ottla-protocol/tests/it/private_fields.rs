@@ -137,6 +137,11 @@ fn fields_for_repairs_and_queues_keep_their_bytes() {
     check(7, |end| PurgedEnd::field(*end), PurgedEnd::among, raw(20_311, hex));
     check(7, |count| GivenUp::field(*count), GivenUp::among, raw(10_001, hex));
     check(7, |offset| NextOffset::field(*offset), NextOffset::among, raw(10_000, hex));
+    check(7, |count| RemovedUnread::field(*count), RemovedUnread::among, raw(10_060, hex));
+    check(7, |offset| FirstUnfinished::field(*offset), FirstUnfinished::among, raw(10_061, hex));
+    let progress = QueueProgress { first_unfinished: 1, finished: 2, removed_unread: 3 };
+    let three = "0000000000000001 0000000000000002 0000000000000003";
+    check(progress, QueueProgress::field, QueueProgress::among, raw(10_062, three));
     let mut message = Encoder::new();
     PurgedEnd::write(7, &mut message);
     assert_eq!(message.into_bytes(), raw(0, &format!("d79e01 08 {hex}")).data);

@@ -45,6 +45,7 @@ impl SharedQueue {
             writing: None,
             dead: BTreeMap::new(),
             given_up: 0,
+            removed_unread: 0,
             totals: QueueTotals::default(),
             notices: PendingNotices::default(),
         };
@@ -102,6 +103,11 @@ impl SharedQueue {
     /// Restores the stored count of records that the group has given up on.
     pub fn resume_given_up(&mut self, records: u64) {
         self.given_up = records;
+    }
+
+    /// Restores the stored count of unfinished records that retention or DeleteRecords has removed.
+    pub fn resume_removed_unread(&mut self, records: u64) {
+        self.removed_unread = records;
     }
 
     /// The back-offs of records whose delivery has failed, including back-offs that have already ended.

@@ -25,6 +25,7 @@ impl SharedQueue {
             let finished = spans.iter().filter(|span| span.state == SpanState::Finished);
             let removed = length(&passed) - finished.map(|span| length(&span.offsets)).sum::<u64>();
             self.totals.removed += removed;
+            self.removed_unread = self.removed_unread.saturating_add(removed);
             self.notices.post(NoticeKind::Removed, passed.start, removed);
             self.move_start(log_start);
             // Store the new start offset, because the group's lag is computed from it. But it must not pass a record whose dead

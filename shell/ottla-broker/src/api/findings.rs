@@ -5,12 +5,15 @@
 use ottla_client::admin::health::NOTE_PREFIX;
 use ottla_env::Env;
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_replica_manager::without_store;
 
 use crate::drivers::coordinators::Coordinators;
 use crate::log::{AsideLog, AsideReason, Loss};
+use crate::new_producers::{FirstBatch, ProducerMemory};
 use crate::node::Node;
+use crate::resource_limits::budget_bytes;
 
 /// Limit for the findings of one kind in a response.
 const FINDINGS_MAX: usize = 1000;
@@ -20,6 +23,7 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     let mut findings = node.mirror_findings.get().map_or_else(Vec::new, |mirror| mirror());
     findings.extend(of_backups(node, &image));
     findings.extend(of_tier(node));
+    findings.extend(of_producers(node));
     let mut add = |problem: &str, places: &mut dyn Iterator<Item = String>| {
         let finding = |place| NodeFinding { problem: problem.to_owned(), place };
         findings.extend(places.take(FINDINGS_MAX).map(finding));
@@ -82,7 +86,38 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     for (problem, places) in node.queues.problems() {
         add(problem, &mut places.into_iter());
     }
+    let (stalls, delays): (Vec<_>, Vec<_>) =
+        node.queues.stalls().into_iter().partition(|stall| stall.holds_up_jobs);
+    add(
+        "queues have workers and waiting jobs, but stand still: check the workers, and see `ottla queue describe`",
+        &mut stalls.iter().map(ToString::to_string),
+    );
+    add(
+        &format!(
+            "{NOTE_PREFIX}partitions of queues stand still, as their jobs are long or fail: see `ottla queue describe`"
+        ),
+        &mut delays.iter().map(ToString::to_string),
+    );
     findings
+}
+
+fn of_producers<E: Env>(node: &Node<E>) -> impl Iterator<Item = NodeFinding> {
+    let memory = || ProducerMemory {
+        states: node.producer_count() as u64,
+        budget_bytes: budget_bytes(node.config.get().ottla.memory_budget, node.env.memory_bytes()),
+    };
+    let is_only_batch = |topic: &Str, batch: FirstBatch| {
+        let partition = node.partitions.partition(topic, batch.partition);
+        partition.and_then(|one| one.log.last_sequence(batch.producer_id, 0))
+            == Some(batch.last_sequence)
+    };
+    node.new_producers.churn(node.env.now(), memory, is_only_batch).into_iter().map(|churn| {
+        let problem = match churn.is_memory_short {
+            true => "clients keep making new producers, whose state fills the memory: reuse one producer, or lower producer.id.expiration.ms".to_owned(),
+            false => format!("{NOTE_PREFIX}clients keep making new producers, and each takes memory until it expires: reuse one producer"),
+        };
+        NodeFinding { problem, place: churn.place }
+    })
 }
 
 fn of_tier<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {

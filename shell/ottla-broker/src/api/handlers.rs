@@ -37,7 +37,7 @@ pub(super) mod describe_groups;
 pub(super) mod describe_log_dirs;
 pub(super) mod describe_producers;
 pub(super) mod describe_quorum;
-pub(super) mod describe_share_group_offsets;
+pub(crate) mod describe_share_group_offsets;
 pub(super) mod describe_topic_partitions;
 pub(super) mod describe_transactions;
 pub(super) mod describe_user_scram_credentials;

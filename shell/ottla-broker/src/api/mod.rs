@@ -27,6 +27,8 @@ pub(crate) mod record_times;
 
 mod transaction;
 
+mod log_starts;
+
 mod streams;
 
 mod share_call;

@@ -98,6 +98,8 @@ pub(super) async fn create_parts<E: Env>(
         telemetry: Default::default(),
         record_times: Default::default(),
         rejected_batches: RejectedBatches::default(),
+        refusals: Default::default(),
+        new_producers: Default::default(),
         raft,
         replica,
         moves,

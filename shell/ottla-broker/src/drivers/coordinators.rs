@@ -8,6 +8,7 @@ use ottla_replica_manager::PartitionRegistry;
 use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::groups::{GroupCoordinator, RebalanceLog};
+use super::leader_offsets::LeaderOffsets;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
 use super::share_groups::ShareGroupDriver;
@@ -26,6 +27,7 @@ const SHARE_LANES: i64 = 64;
 pub(crate) struct Coordinators<E: Env> {
     pub(crate) groups: Arc<GroupCoordinator<E>>,
     pub(crate) rebalances: Arc<RebalanceLog<E>>,
+    pub(crate) leader_offsets: Arc<LeaderOffsets<E>>,
     pub(crate) transactions: Arc<TransactionCoordinator<E>>,
     /// Writes the markers that end transactions.
     pub(crate) markers: Arc<MarkerDriver<E>>,
@@ -88,8 +90,14 @@ impl<E: Env> Coordinators<E> {
             SHARE_LANES,
         );
         let share_state = ShareStateLink::new(identity.node_id, Arc::clone(&shares), lanes);
-        let share_groups = ShareGroupDriver::new(Arc::clone(&groups), Arc::clone(&share_state));
+        let leader_offsets = LeaderOffsets::new(env.clone(), Arc::clone(registry), peers());
+        let share_groups = ShareGroupDriver::new(
+            Arc::clone(&groups),
+            Arc::clone(&share_state),
+            Arc::clone(&leader_offsets),
+        );
         Coordinators {
+            leader_offsets,
             groups,
             rebalances: RebalanceLog::new(env.clone(), member_events),
             transactions,

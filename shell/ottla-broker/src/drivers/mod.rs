@@ -26,6 +26,8 @@ pub(crate) mod disk;
 
 pub(crate) mod peers;
 
+pub(crate) mod leader_offsets;
+
 pub(crate) mod replica_host;
 
 pub(crate) mod balancer;

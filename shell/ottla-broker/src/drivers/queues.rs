@@ -38,11 +38,13 @@ mod pauses;
 mod read;
 mod reports;
 mod settings;
+mod stalls;
 
 pub(crate) use led::{LedQueue, PendingAck};
 use pauses::KeptPauses;
 pub(crate) use read::{TakeLimits, TakeOutcome};
 use settings::QueueSettingsCache;
+pub(crate) use stalls::QueueStall;
 
 /// Limit of the queues on one node.
 const QUEUES_MAX: usize = 100_000;
@@ -66,6 +68,7 @@ pub(crate) struct QueueDriver<E: Env> {
     warnings: WarningPause,
     level_warning: WarningPause,
     pub(crate) dead_letter_failures: Counter,
+    stalls: Mutex<stalls::KnownStalls>,
 }
 
 struct QueueTable<E: Env> {
@@ -120,6 +123,7 @@ impl<E: Env> QueueDriver<E> {
             warnings: WarningPause::new(),
             level_warning: WarningPause::new(),
             dead_letter_failures: Counter::default(),
+            stalls: Mutex::default(),
         })
     }
 

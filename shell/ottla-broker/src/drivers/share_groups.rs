@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 
 use crate::drivers::coordinator::LiveShard;
 use crate::drivers::groups::GroupCoordinator;
+use crate::drivers::leader_offsets::LeaderOffsets;
 use crate::drivers::share_state::link::ShareStateLink;
 use crate::log::TransactionRule;
 
@@ -30,6 +31,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct ShareGroupDriver<E: Env> {
     groups: Arc<GroupCoordinator<E>>,
     link: Arc<ShareStateLink<E>>,
+    leader_offsets: Arc<LeaderOffsets<E>>,
     failure_warning: WarningPause,
 }
 
@@ -39,8 +41,12 @@ pub(crate) type StateJobEnd = oneshot::Receiver<Result<StateAnswers, Refusal>>;
 type Answered = Result<(ShareGroupAnswer, Option<(StateJob, JobStamp)>), Refusal>;
 
 impl<E: Env> ShareGroupDriver<E> {
-    pub(crate) fn new(groups: Arc<GroupCoordinator<E>>, link: Arc<ShareStateLink<E>>) -> Arc<Self> {
-        Arc::new(Self { groups, link, failure_warning: WarningPause::new() })
+    pub(crate) fn new(
+        groups: Arc<GroupCoordinator<E>>,
+        link: Arc<ShareStateLink<E>>,
+        leader_offsets: Arc<LeaderOffsets<E>>,
+    ) -> Arc<Self> {
+        Arc::new(Self { groups, link, leader_offsets, failure_warning: WarningPause::new() })
     }
 
     /// Sends a command to a share group, and returns its reply together with a receiver for the end of its job. The job runs in a
@@ -55,6 +61,8 @@ impl<E: Env> ShareGroupDriver<E> {
         let (end, ended) = oneshot::channel();
         let driver = Arc::clone(self);
         let group = group.clone();
+        let is_from_beginning =
+            matches!(&command, ShareGroupCommand::Heartbeat(beat) if beat.starts_at_beginning);
         self.groups.env.spawn("share group", async move {
             let (token, reply) = driver.step(&live, &group, command).await;
             let mut is_unsure = reply.is_err();
@@ -67,7 +75,10 @@ impl<E: Env> ShareGroupDriver<E> {
             let finish =
                 |outcome| driver.step(&live, &group, ShareGroupCommand::Finish(token, outcome));
             let mut answers = Ok(StateAnswers::new());
-            if let Some((job, stamp)) = job {
+            if let Some((mut job, stamp)) = job {
+                if is_from_beginning {
+                    driver.begin_at_log_starts(&mut job).await;
+                }
                 let (got, outcome) = driver.carry_out(&group, job, stamp).await;
                 let (_, recorded) = finish(outcome).await;
                 is_unsure = recorded.is_err();
@@ -141,6 +152,22 @@ impl<E: Env> ShareGroupDriver<E> {
             Err(code) => Err(code),
         };
         (own, reply)
+    }
+
+    /// Replaces the start offset 0, which stands for the first record, by the log start offset. Otherwise the records that were
+    /// removed before the group existed would count as removed unread.
+    async fn begin_at_log_starts(&self, job: &mut StateJob) {
+        let partitions = job.initialize.iter().flat_map(|(id, starts)| {
+            starts.iter().filter(|(_, start)| **start == 0).map(|(index, _)| (*id, *index))
+        });
+        let partitions = partitions.collect();
+        for ((id, index), log_start) in
+            self.leader_offsets.log_starts(&self.groups.metadata.image(), partitions).await
+        {
+            if let Some(starts) = job.initialize.get_mut(&id) {
+                starts.insert(index, log_start);
+            }
+        }
     }
 
     async fn carry_out(

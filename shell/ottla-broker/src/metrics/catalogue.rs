@@ -93,6 +93,8 @@ catalogue! {
     "Replication" {
         /// Replicas on this broker.
         PARTITION_COUNT: Gauge[] = "kafka_server_replicamanager_partitioncount";
+        /// Producer ids whose state the replicas on this broker keep, once for each partition. Each takes about 500 bytes.
+        PRODUCER_IDS: Gauge[] = "kafka_server_replicamanager_produceridcount";
         /// Partitions that this broker leads.
         LEADER_COUNT: Gauge[] = "kafka_server_replicamanager_leadercount";
         /// Led partitions with a replica that is not in sync.
@@ -379,7 +381,9 @@ catalogue! {
         QUEUE_RECORDS: Gauge[group, topic, state] = "ottla_queue_records";
         /// Unfinished records with a failed delivery.
         QUEUE_RETRIED: Gauge[group, topic] = "ottla_queue_retried_records";
-        /// Records that the group has given up: rejected, failed at their last delivery, or past their time to live.
+        /// Partitions of share groups that have workers and waiting jobs, and finish none. `ottla cluster health` names them.
+        QUEUE_STALLED: Gauge[] = "ottla_queue_stalled_partitions";
+        /// Like ottla_queue_given_up_total, but only for the partitions that this node has loaded for a worker.
         QUEUE_GIVEN_UP: Gauge[group, topic] = "ottla_queue_given_up_records";
         /// Records that were delivered, accepted, released, rejected, renewed, timed_out, or given up as dead.
         QUEUE_EVENTS: Counter[event] = "ottla_queue_events_total";
@@ -425,7 +429,7 @@ catalogue! {
         COMMITTED_SUM: Gauge[consumergroup, topic] = "kafka_consumergroup_current_offset_sum";
         /// Offsets from the first record that the group has yet to read to the high watermark.
         LAG: Gauge[consumergroup, topic, partition] = "kafka_consumergroup_lag";
-        /// Sum of the lags.
+        /// Sum of the known lags. It is missing instead of 0 if a lag is unknown.
         LAG_SUM: Gauge[consumergroup, topic] = "kafka_consumergroup_lag_sum";
         /// Age of the first record that the group has yet to read; 0 if there is none.
         LAG_SECONDS: Gauge[consumergroup, topic, partition] = "kafka_consumergroup_lag_seconds";
@@ -433,5 +437,19 @@ catalogue! {
         LAG_SECONDS_MAX: Gauge[consumergroup, topic] = "kafka_consumergroup_max_lag_seconds";
         /// The lag in milliseconds, under the name that Grafana's mixin reads.
         LAG_MILLIS: Gauge[consumergroup, topic, partition] = "kafka_consumer_lag_millis";
+        /// Offsets in a partition that the group subscribes to and has never committed in. Its lag there is unknown.
+        UNCOMMITTED: Gauge[consumergroup, topic, partition] = "ottla_consumergroup_uncommitted_records";
+        /// Sum of the offsets in partitions without a commit.
+        UNCOMMITTED_SUM: Gauge[consumergroup, topic] = "ottla_consumergroup_uncommitted_records_sum";
+        /// Offsets that retention or DeleteRecords has removed before the group committed them.
+        REMOVED_UNREAD: Counter[consumergroup, topic] = "ottla_consumergroup_removed_unread_total";
+        /// Records that the share group has not finished, also while it has no worker.
+        QUEUE_BACKLOG: Gauge[group, topic] = "ottla_queue_backlog_records";
+        /// Age of the oldest record that the share group has not finished; 0 if there is none.
+        QUEUE_AGE: Gauge[group, topic] = "ottla_queue_oldest_record_age_seconds";
+        /// Records that the share group has given up: rejected, failed at their last delivery, or past their time to live.
+        QUEUE_GIVEN_UP_STORED: Counter[group, topic] = "ottla_queue_given_up_total";
+        /// Offsets that retention or DeleteRecords has removed before the share group finished them.
+        QUEUE_REMOVED_UNREAD: Counter[group, topic] = "ottla_queue_removed_unread_total";
     }
 }

@@ -1,11 +1,12 @@
 //! Writes the cluster-wide metrics (offsets and lags) under the names of kafka_exporter. A value that is not known has no series.
 
+use ottla_client::admin::UnreadRecords;
 use ottla_config::HostPort;
 use ottla_protocol::Str;
 
 use super::catalogue as m;
 use super::page::{MetricsPage, PageText};
-use super::survey::{ClusterSurvey, SurveyedPartition};
+use super::survey::{ClusterSurvey, SurveyedGroups, SurveyedPartition};
 
 type PartitionColumn = (&'static m::Metric, fn(&SurveyedPartition) -> Option<i64>);
 
@@ -48,44 +49,93 @@ pub(super) fn write(survey: &ClusterSurvey, page: &mut MetricsPage<'_>) {
         let known = survey.groups.iter().filter_map(|(id, group)| Some((id, group.members?)));
         known.for_each(|(id, members)| page.row(&[id], members));
     });
-    let lags = lags(survey);
-    let seconds = |millis: i64| millis as f64 / 1e3;
-    page.single(m::UNTIMED, lags.iter().filter(|lag| lag.millis.is_none()).count());
-    by_partition(page, m::COMMITTED, &lags, |lag| Some(lag.committed));
-    by_partition(page, m::LAG, &lags, |lag| lag.records);
-    by_partition(page, m::LAG_SECONDS, &lags, |lag| lag.millis.map(seconds));
-    by_partition(page, m::LAG_MILLIS, &lags, |lag| lag.millis);
-    // Clients may commit any number as an offset, so the sums saturate instead of overflowing.
-    by_topic(page, m::COMMITTED_SUM, &lags, |lags| {
-        lags.iter().map(|lag| lag.committed).reduce(i64::saturating_add)
-    });
-    by_topic(page, m::LAG_SUM, &lags, |lags| {
-        lags.iter().filter_map(|lag| lag.records).reduce(i64::saturating_add)
-    });
-    by_topic(page, m::LAG_SECONDS_MAX, &lags, |lags| {
-        lags.iter().filter_map(|lag| lag.millis).max().map(seconds)
-    });
+    write_consumers(page, &lags(survey, &survey.groups));
+    write_queues(page, &lags(survey, &survey.queues));
 }
 
-/// One group in one partition.
+fn write_consumers(page: &mut MetricsPage<'_>, lags: &[ConsumerLag<'_>]) {
+    let untimed = lags.iter().filter(|lag| lag.committed.is_some() && lag.millis.is_none());
+    page.single(m::UNTIMED, untimed.count());
+    by_partition(page, m::COMMITTED, lags, |lag| lag.committed);
+    by_partition(page, m::LAG, lags, |lag| lag.records);
+    by_partition(page, m::LAG_SECONDS, lags, |lag| lag.millis.map(seconds));
+    by_partition(page, m::LAG_MILLIS, lags, |lag| lag.millis);
+    by_partition(page, m::UNCOMMITTED, lags, |lag| lag.uncommitted.filter(|records| *records > 0));
+    // Clients may commit any number as an offset, so the sums saturate instead of overflowing.
+    by_topic(page, m::COMMITTED_SUM, lags, |lags| {
+        lags.iter().filter_map(|lag| lag.committed).reduce(i64::saturating_add)
+    });
+    by_topic(page, m::LAG_SUM, lags, total(|lag| lag.records));
+    by_topic(page, m::LAG_SECONDS_MAX, lags, oldest_seconds);
+    by_topic(page, m::UNCOMMITTED_SUM, lags, total(|lag| lag.uncommitted));
+    by_topic(page, m::REMOVED_UNREAD, lags, count(|lag| lag.removed_unread));
+}
+
+fn write_queues(page: &mut MetricsPage<'_>, lags: &[ConsumerLag<'_>]) {
+    by_topic(page, m::QUEUE_BACKLOG, lags, total(|lag| lag.records));
+    by_topic(page, m::QUEUE_AGE, lags, oldest_seconds);
+    by_topic(page, m::QUEUE_GIVEN_UP_STORED, lags, count(|lag| lag.given_up));
+    by_topic(page, m::QUEUE_REMOVED_UNREAD, lags, count(|lag| lag.removed_unread));
+}
+
+/// One group in one partition. A value is `None` if it is unknown.
 struct ConsumerLag<'a> {
     group: &'a Str,
     partition: &'a SurveyedPartition,
-    committed: i64,
+    committed: Option<i64>,
     records: Option<i64>,
     millis: Option<i64>,
+    uncommitted: Option<i64>,
+    removed_unread: Option<i64>,
+    given_up: Option<i64>,
 }
 
-fn lags(survey: &ClusterSurvey) -> Vec<ConsumerLag<'_>> {
+fn lags<'a>(survey: &'a ClusterSurvey, groups: &'a SurveyedGroups) -> Vec<ConsumerLag<'a>> {
     let mut lags = Vec::new();
-    for (group, found) in &survey.groups {
-        for (&place, &committed) in &found.offsets {
+    for (group, found) in groups {
+        for (&place, offset) in &found.offsets {
             let partition = &survey.partitions[place];
-            let (records, millis) = survey.lag(place, committed);
-            lags.push(ConsumerLag { group, partition, committed, records, millis });
+            let unread = survey.unread(place, offset);
+            let held = partition.bounds.map(|(start, end)| end.saturating_sub(start));
+            let removed = |(start, _)| {
+                UnreadRecords::removed(
+                    offset.removed_unread,
+                    offset.finished.or(offset.committed).unwrap_or(start),
+                    start,
+                )
+            };
+            lags.push(ConsumerLag {
+                group,
+                partition,
+                committed: offset.committed,
+                records: unread.map(|unread| unread.count),
+                millis: unread.and_then(|unread| unread.age_ms),
+                uncommitted: if offset.committed.is_some() { Some(0) } else { held },
+                removed_unread: partition.bounds.map(removed),
+                given_up: offset.given_up.map(u64::cast_signed),
+            });
         }
     }
     lags
+}
+
+type LagValue = fn(&ConsumerLag<'_>) -> Option<i64>;
+
+fn total(value: LagValue) -> impl Fn(&[ConsumerLag<'_>]) -> Option<i64> {
+    move |lags| UnreadRecords::total(lags.iter().map(value))
+}
+
+/// The sum for a counter. It is left out if a part is unknown, because Prometheus would take a smaller sum for a reset.
+fn count(value: LagValue) -> impl Fn(&[ConsumerLag<'_>]) -> Option<i64> {
+    move |lags| lags.iter().try_fold(0_i64, |sum, lag| Some(sum.saturating_add(value(lag)?)))
+}
+
+fn oldest_seconds(lags: &[ConsumerLag<'_>]) -> Option<f64> {
+    UnreadRecords::oldest(lags.iter().map(|lag| lag.millis)).map(seconds)
+}
+
+fn seconds(millis: i64) -> f64 {
+    millis as f64 / 1e3
 }
 
 fn by_partition<T: PageText>(

@@ -70,6 +70,7 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     });
     let replicas: Vec<_> = replicas.collect();
     page.single(m::PARTITION_COUNT, replicas.len());
+    page.single(m::PRODUCER_IDS, monitor.node.producer_count());
     for (each, sum, value) in OF_REPLICAS {
         if let Some(metric) = sum {
             page.single(metric, replicas.iter().filter_map(value).sum::<i64>());

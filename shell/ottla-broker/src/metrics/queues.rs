@@ -25,6 +25,10 @@ pub(super) fn write<E: Env>(node: &Node<E>, page: &mut MetricsPage<'_>) {
     }
     page.single(m::SHARE_SESSIONS, node.queues.with_sessions(|sessions| sessions.len()));
     page.single(m::SHARE_PARTITIONS, counts.len());
+    page.single(
+        m::QUEUE_STALLED,
+        node.queues.stalls().iter().filter(|stall| stall.holds_up_jobs).count(),
+    );
     page.family(m::QUEUE_RECORDS, |page| {
         for ((group, topic), (by_state, ..)) in &sums {
             for (state, records) in STATES.iter().zip(by_state) {

@@ -18,6 +18,7 @@ use super::Monitor;
 
 mod groups;
 mod offsets;
+mod queues;
 
 /// Time limit for one broker in each of the three rounds of requests. The three together stay below Prometheus' usual timeout of 10
 /// s.
@@ -28,7 +29,9 @@ pub(super) struct ClusterSurvey {
     pub(super) image: Arc<MetadataImage>,
     /// Ordered by topic and index.
     pub(super) partitions: Vec<SurveyedPartition>,
-    pub(super) groups: BTreeMap<Str, SurveyedGroup>,
+    pub(super) groups: SurveyedGroups,
+    /// The offsets of the share groups. Their members are in `groups`.
+    pub(super) queues: SurveyedGroups,
     /// The next record that a consumer would get, by the partition's index in `partitions` and the committed offset.
     pub(super) times: BTreeMap<(usize, i64), NextRecord>,
     /// Brokers whose responses are missing or incomplete.
@@ -44,11 +47,26 @@ pub(super) struct SurveyedPartition {
     pub(super) bounds: Option<(i64, i64)>,
 }
 
+pub(super) type SurveyedGroups = BTreeMap<Str, SurveyedGroup>;
+
 #[derive(Default)]
 pub(super) struct SurveyedGroup {
     pub(super) members: Option<usize>,
-    /// Committed offsets by the index in [`ClusterSurvey::partitions`].
-    pub(super) offsets: BTreeMap<usize, i64>,
+    /// By the index in [`ClusterSurvey::partitions`].
+    pub(super) offsets: BTreeMap<usize, SurveyedOffset>,
+}
+
+/// What a coordinator stores about one group in one partition.
+#[derive(Default)]
+pub(super) struct SurveyedOffset {
+    /// `None` if the group subscribes to the partition and has no offset. A share group has its first unfinished offset here.
+    pub(super) committed: Option<i64>,
+    pub(super) removed_unread: u64,
+    /// A share group's start offset, plus the finished records after it.
+    pub(super) finished: Option<i64>,
+    /// The lag of a share group, as its coordinator has computed it.
+    pub(super) unfinished: Option<i64>,
+    pub(super) given_up: Option<u64>,
 }
 
 pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
@@ -57,10 +75,16 @@ pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
     let live: Vec<i32> = survey.image.live_brokers().map(|broker| broker.id).collect();
     // Read the committed offsets before the high watermarks, so that no lag is negative.
     let rounds = live.iter().map(|id| env.timeout(ROUND_MAX, groups::of(monitor, &survey, *id)));
-    for (id, found) in live.iter().zip(join_all(rounds).await) {
-        let (groups, is_complete) = found.ok().flatten().unwrap_or_default();
-        survey.groups.extend(groups);
-        survey.silent.extend((!is_complete).then_some(id));
+    // The state of share groups comes from further coordinators, which must not delay the other groups.
+    let queue_rounds =
+        live.iter().map(|id| env.timeout(ROUND_MAX, queues::of(monitor, &survey, *id)));
+    let (groups, queues) = tokio::join!(biased; join_all(rounds), join_all(queue_rounds));
+    for (all, answers) in [(&mut survey.groups, groups), (&mut survey.queues, queues)] {
+        for (id, found) in live.iter().zip(answers) {
+            let (groups, is_complete) = found.ok().flatten().unwrap_or_default();
+            all.extend(groups);
+            survey.silent.extend((!is_complete).then_some(id));
+        }
     }
     let rounds =
         live.iter().map(|id| env.timeout(ROUND_MAX, offsets::bounds(monitor, &survey, *id)));
@@ -92,8 +116,8 @@ impl ClusterSurvey {
                 bounds: None,
             }));
         }
-        let (groups, times, silent) = Default::default();
-        Self { image, partitions, groups, times, silent, now_ms: 0 }
+        let (groups, queues, times, silent) = Default::default();
+        Self { image, partitions, groups, queues, times, silent, now_ms: 0 }
     }
 
     /// Replaces a topic's partition numbers by their indexes in `partitions`. Leaves out those that do not exist.
@@ -109,20 +133,28 @@ impl ClusterSurvey {
         })
     }
 
-    /// The lag of a committed offset in the partition at index `place`, in records and in milliseconds.
-    pub(super) fn lag(&self, place: usize, committed: i64) -> (Option<i64>, Option<i64>) {
-        let Some((start, end)) = self.partitions[place].bounds else { return (None, None) };
+    /// The records that a group has yet to read in the partition at index `place`. Without a committed offset they are known only
+    /// if the partition is empty.
+    pub(super) fn unread(&self, place: usize, offset: &SurveyedOffset) -> Option<UnreadRecords> {
+        let (start, end) = self.partitions[place].bounds?;
+        let committed = offset.committed.or((start == end).then_some(end))?;
         let next = self.times.get(&(place, committed)).copied();
         let unread = UnreadRecords::of(committed.max(start), end, next, self.now_ms);
-        (Some(unread.count), unread.age_ms)
+        Some(match offset.unfinished {
+            Some(0) => UnreadRecords { count: 0, age_ms: Some(0) },
+            Some(unfinished) => UnreadRecords { count: unread.count.min(unfinished), ..unread },
+            None => unread,
+        })
     }
 
     /// The committed offsets that are below the high watermark, each with its index in `partitions`. Grouped by leader, and sorted.
     fn behind(&self) -> BTreeMap<i32, Vec<(usize, i64)>> {
+        let offsets =
+            self.groups.values().chain(self.queues.values()).flat_map(|group| &group.offsets);
         let committed: BTreeSet<_> =
-            self.groups.values().flat_map(|group| &group.offsets).collect();
+            offsets.filter_map(|(place, offset)| Some((*place, offset.committed?))).collect();
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        for (&place, &offset) in committed {
+        for (place, offset) in committed {
             let partition = &self.partitions[place];
             if partition.bounds.is_some_and(|(_, end)| offset < end) {
                 by_leader.entry(partition.state.leader).or_default().push((place, offset));

@@ -326,7 +326,11 @@ pub(super) fn description(described: DescribedGroup, coordinator: i32) -> GroupD
         instance_id: member.group_instance_id,
         client_id: member.client_id,
         host: member.client_host,
-        assignment: if consumers { assigned(member.member_assignment) } else { Vec::new() },
+        assignment: if consumers {
+            assigned_partitions(member.member_assignment)
+        } else {
+            Vec::new()
+        },
     });
     GroupDescription {
         group: described.group_id,
@@ -339,7 +343,8 @@ pub(super) fn description(described: DescribedGroup, coordinator: i32) -> GroupD
 }
 
 /// Decodes the partitions in a member's assignment. Empty if this client does not know the format.
-fn assigned(bytes: bytes::Bytes) -> Vec<TopicPartition> {
+#[doc(hidden)]
+pub fn assigned_partitions(bytes: bytes::Bytes) -> Vec<TopicPartition> {
     let mut decoder = Decoder::new(bytes);
     let Ok(version) = decoder.i16("assignment version") else { return Vec::new() };
     let version = version.clamp(0, *ConsumerProtocolAssignment::VERSIONS.end());

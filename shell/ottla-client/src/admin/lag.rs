@@ -28,6 +28,12 @@ pub struct PartitionLag {
     pub behind_ms: Option<i64>,
     /// The lag of a share group, which may have finished records after its start offset.
     pub(super) unfinished: Option<i64>,
+    /// A share group's start offset, plus the finished records after it. Only Ottla's brokers report it.
+    pub(super) finished: Option<i64>,
+    /// The log start offset. `None` if the leader has not reported it.
+    pub(super) log_start: Option<i64>,
+    /// The count of removed records that the coordinator stores with the offset.
+    pub(super) stored_removed: u64,
     /// The first unread record. `None` if the leader has not reported it.
     next: Option<NextRecord>,
 }
@@ -59,6 +65,22 @@ impl UnreadRecords {
         };
         UnreadRecords { count, age_ms }
     }
+
+    /// Adds up the counts of some partitions, as far as they are known.
+    pub fn total(counts: impl IntoIterator<Item = Option<i64>>) -> Option<i64> {
+        combined(counts, i64::saturating_add)
+    }
+
+    /// The largest of some ages, as far as they are known.
+    pub fn oldest(ages_ms: impl IntoIterator<Item = Option<i64>>) -> Option<i64> {
+        combined(ages_ms, i64::max)
+    }
+
+    /// The offsets that retention or DeleteRecords has removed before a group committed them. The coordinator has `stored` those
+    /// below the group's `position`. The others are still between that position and the log start offset.
+    pub fn removed(stored: u64, position: i64, log_start: i64) -> i64 {
+        log_start.saturating_sub(position).max(0).saturating_add_unsigned(stored)
+    }
 }
 
 impl PartitionLag {
@@ -67,8 +89,18 @@ impl PartitionLag {
         committed: Option<Committed>,
         member: Option<usize>,
     ) -> PartitionLag {
-        let (end, behind_ms, unfinished, next) = Default::default();
-        PartitionLag { partition, committed, end, member, behind_ms, unfinished, next }
+        PartitionLag {
+            partition,
+            committed,
+            end: None,
+            member,
+            behind_ms: None,
+            unfinished: None,
+            finished: None,
+            log_start: None,
+            stored_removed: 0,
+            next: None,
+        }
     }
 
     pub(super) fn set_next(&mut self, next: Option<NextRecord>, now_ms: i64) {
@@ -80,13 +112,42 @@ impl PartitionLag {
     }
 
     fn records(&self, now_ms: i64) -> Option<UnreadRecords> {
-        Some(UnreadRecords::of(self.committed.as_ref()?.offset, self.end?, self.next, now_ms))
+        let first = self.committed.as_ref()?.offset.max(self.log_start.unwrap_or(0));
+        Some(UnreadRecords::of(first, self.end?, self.next, now_ms))
+    }
+
+    /// A number that grows by one with each record that the group commits or finishes.
+    pub(super) fn position(&self) -> Option<i64> {
+        self.finished.or(self.committed.as_ref().map(|committed| committed.offset))
+    }
+
+    /// The offsets of the partition, if the group has committed nothing in it. Whether the group has to read them depends on the
+    /// `auto.offset.reset` of its consumers, which no broker knows. So the lag is unknown, unless the partition is empty.
+    pub fn uncommitted(&self) -> Option<i64> {
+        match self.committed {
+            Some(_) => None,
+            None => Some(self.end?.saturating_sub(self.log_start?).max(0)),
+        }
+    }
+
+    /// The offsets that retention or DeleteRecords has removed before the group committed or finished them. The count stays after
+    /// the group has moved on, unless its coordinator is Apache Kafka or Ottla before 0.6.0. `None` if it is unknown.
+    pub fn removed_unread(&self) -> Option<i64> {
+        let log_start = self.log_start?;
+        Some(UnreadRecords::removed(
+            self.stored_removed,
+            self.position().unwrap_or(log_start),
+            log_start,
+        ))
     }
 
     /// The offsets from the first record that the group has yet to read to the end. Unlike [`PartitionLag::lag`] it is
     /// never negative, and leaves out the markers, aborted and deleted records before that record. It also leaves out
-    /// the records that a share group has finished.
+    /// the records that a share group has finished. `None` if it is unknown.
     pub fn unread(&self) -> Option<i64> {
+        if self.uncommitted() == Some(0) {
+            return Some(0);
+        }
         self.records(0).map(|records| records.count).into_iter().chain(self.unfinished).min()
     }
 
@@ -107,6 +168,16 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that a group's coordinator returns.
     pub async fn group_lags(&self, groups: &[GroupDescription]) -> Result<Vec<Vec<PartitionLag>>> {
+        let mut all = self.offsets_and_ends(groups).await?;
+        self.add_next_records(&mut all).await;
+        Ok(all)
+    }
+
+    /// The committed offsets and the end offsets of each of these groups, in order.
+    pub(super) async fn offsets_and_ends(
+        &self,
+        groups: &[GroupDescription],
+    ) -> Result<Vec<Vec<PartitionLag>>> {
         let mut all = Vec::with_capacity(groups.len());
         let offsets =
             overlapped(groups.iter().map(|one| self.group_offsets(&one.group)).collect()).await;
@@ -119,7 +190,6 @@ impl<E: Env> Admin<E> {
         for row in all.iter_mut().flatten() {
             row.end = ends.get(&row.partition).copied();
         }
-        self.add_next_records(&mut all).await;
         Ok(all)
     }
 
@@ -144,6 +214,18 @@ impl<E: Env> Admin<E> {
         }
         Ok(ends)
     }
+}
+
+/// Combines the known values. The result is a lower bound if a value is unknown. A lower bound of 0 would be read as "nothing to
+/// do", so it is returned as unknown.
+fn combined(
+    values: impl IntoIterator<Item = Option<i64>>,
+    combine: fn(i64, i64) -> i64,
+) -> Option<i64> {
+    let mut has_unknown = false;
+    let known = values.into_iter().inspect(|value| has_unknown |= value.is_none()).flatten();
+    let result = known.reduce(combine)?;
+    (result > 0 || !has_unknown).then_some(result)
 }
 
 fn partitions_of(

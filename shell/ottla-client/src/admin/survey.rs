@@ -9,7 +9,7 @@ use ottla_protocol::Str;
 use ottla_protocol::messages::ListGroupsRequest;
 
 use super::round::FailedBrokers;
-use super::{Admin, GroupListing, GroupMember, PartitionLag};
+use super::{Admin, GroupDescription, GroupListing, GroupMember, PartitionLag, UnreadRecords};
 use crate::error::{Error, Result};
 
 mod committed;
@@ -91,6 +91,34 @@ impl<E: Env> Admin<E> {
         self.survey(listings, FailedBrokers::new()).await
     }
 
+    /// Like [`Admin::survey_listed`], for described groups that commit offsets. It retries the requests for the offsets, and works
+    /// with brokers of any version.
+    ///
+    /// # Errors
+    /// Those of [`Admin::group_lags`].
+    #[doc(hidden)]
+    pub async fn survey_described(&self, groups: &[GroupDescription]) -> Result<GroupSurvey> {
+        let listing = |group: &GroupDescription| GroupListing {
+            group: group.group.clone(),
+            protocol_type: group.protocol_type.clone(),
+            state: group.state.clone(),
+            kind: Str::default(),
+            coordinator: group.coordinator,
+        };
+        let mut survey =
+            GroupSurvey::of(groups.iter().map(listing).collect(), FailedBrokers::new());
+        for (described, rows) in groups.iter().zip(self.offsets_and_ends(groups).await?) {
+            if let Some(group) = survey.answered(&described.group, 0) {
+                group.assignor = described.protocol.clone();
+                group.members.clone_from(&described.members);
+                group.partitions = rows;
+            }
+        }
+        self.add_removed(&mut survey).await;
+        self.add_ends(&mut survey).await?;
+        Ok(survey)
+    }
+
     async fn survey(
         &self,
         listings: Vec<GroupListing>,
@@ -155,15 +183,25 @@ impl GroupSurvey {
 }
 
 impl GroupOverview {
-    /// The records that the group has not read yet. `None` if that is unknown in all its partitions.
+    /// The records that the group has not read yet. Partitions whose lag is unknown are left out. `None` if there is such a
+    /// partition, and the others have no lag.
     pub fn lag(&self) -> Option<i64> {
-        self.partitions.iter().filter_map(PartitionLag::unread).reduce(i64::saturating_add)
+        UnreadRecords::total(self.partitions.iter().map(PartitionLag::unread))
+    }
+
+    /// The sum of [`PartitionLag::uncommitted`]: records that [`GroupOverview::lag`] leaves out.
+    pub fn uncommitted(&self) -> i64 {
+        self.partitions.iter().filter_map(PartitionLag::uncommitted).fold(0, i64::saturating_add)
+    }
+
+    /// The sum of [`PartitionLag::removed_unread`]. `None` if it is unknown.
+    pub fn removed_unread(&self) -> Option<i64> {
+        UnreadRecords::total(self.partitions.iter().map(PartitionLag::removed_unread))
     }
 
     /// The age of the oldest record that the group has not read yet. `None` if no such age is known.
     pub fn lag_ms(&self) -> Option<i64> {
-        let worst = self.partitions.iter().filter_map(|row| row.behind_ms).max();
-        worst.filter(|ms| *ms > 0 || self.partitions.iter().all(|row| row.is_timed()))
+        UnreadRecords::oldest(self.partitions.iter().map(|row| row.behind_ms))
     }
 
     /// The partitions, topic by topic.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_protocol::Str;
 
-use super::{GroupOverview, GroupSurvey};
+use super::{GroupOverview, GroupSurvey, PartitionLag};
 
 /// The number of surveys that are kept.
 const POINTS_MAX: usize = 30;
@@ -41,6 +41,8 @@ struct CoursePoint {
     sum: i64,
     /// The number of partitions in `sum`. Sums over different partitions cannot be compared.
     partitions: usize,
+    /// The records in partitions without a committed offset. They are not in `lag`.
+    uncommitted: i64,
 }
 
 impl GroupTrends {
@@ -69,9 +71,11 @@ impl GroupTrends {
 impl CoursePoint {
     fn of(group: &GroupOverview, at_ms: i64) -> Option<CoursePoint> {
         let known = || group.partitions.iter().filter(|row| row.end.is_some());
-        let offsets = || known().filter_map(|row| row.committed.as_ref().map(|one| one.offset));
+        let offsets = || known().filter_map(PartitionLag::position);
         let sum = offsets().fold(0, i64::saturating_add);
-        Some(CoursePoint { at_ms, lag: group.lag()?, sum, partitions: offsets().count() })
+        let uncommitted = group.uncommitted();
+        let lag = group.lag().or((uncommitted > 0).then_some(0))?;
+        Some(CoursePoint { at_ms, lag, sum, partitions: offsets().count(), uncommitted })
     }
 }
 
@@ -93,8 +97,7 @@ impl GroupCourse {
         let earlier = std::mem::take(&mut self.topics);
         let is_comparable = self.points.len() > 1 && earlier.len() == group.topics().count();
         let topics = group.topics().enumerate().map(|(at, (_, rows))| {
-            let offsets =
-                rows.iter().filter_map(|row| row.committed.as_ref().map(|one| one.offset));
+            let offsets = rows.iter().filter_map(PartitionLag::position);
             let sum = offsets.fold(0, i64::saturating_add);
             let before = earlier.get(at).filter(|_| is_comparable);
             let recent =
@@ -129,12 +132,20 @@ impl GroupCourse {
         Some((last.sum - first.sum) as f64 * 1e3 / (last.at_ms - first.at_ms).max(1) as f64)
     }
 
-    /// "caught up", "stalled", "growing", "shrinking" or "steady". `None` while the series is too short.
+    /// "caught up", "stalled", "growing", "shrinking" or "steady". `None` while the series is too short, and while the group
+    /// has no lag but in partitions where it is unknown.
     pub fn verdict(&self) -> Option<&'static str> {
-        if self.points.back()?.lag == 0 {
-            return Some("caught up");
+        let (first, last) = self.points.front().zip(self.points.back())?;
+        // A consumer may have skipped the old records of a partition. But it commits soon after new ones arrive, unless it is stuck.
+        let mut earlier =
+            self.points.iter().filter(|point| last.at_ms - point.at_ms >= SPAN_MIN_MS);
+        if earlier.any(|point| point.uncommitted > first.uncommitted) {
+            return Some("stalled");
         }
-        let (first, last) = self.span()?;
+        if last.lag == 0 {
+            return (last.uncommitted == 0).then_some("caught up");
+        }
+        self.span()?;
         // The lag rises and falls with each commit. So it counts as growing or shrinking only if the values in the two halves of
         // the series do not overlap.
         let half = self.points.len() / 2;
@@ -168,9 +179,34 @@ mod tests {
         for second in 0..seconds {
             let sum = second / 5 * 5 * read_rate;
             let lag = lag + second * 100 - sum;
-            course.add(CoursePoint { at_ms: second * 1000, lag, sum, partitions: 1 });
+            course.add(CoursePoint {
+                at_ms: second * 1000,
+                lag,
+                sum,
+                partitions: 1,
+                uncommitted: 0,
+            });
         }
         (course.verdict(), course.read_rate())
+    }
+
+    #[test]
+    fn a_group_stalls_if_it_never_commits_in_a_partition_that_grows() {
+        let verdict = |growth: i64| {
+            let mut course = GroupCourse::default();
+            for second in 0..12 {
+                let uncommitted = 300 + second * growth;
+                course.add(CoursePoint {
+                    at_ms: second * 1000,
+                    lag: 0,
+                    sum: 1,
+                    partitions: 1,
+                    uncommitted,
+                });
+            }
+            course.verdict()
+        };
+        assert_eq!([verdict(0), verdict(1)], [None, Some("stalled")]);
     }
 
     #[test]

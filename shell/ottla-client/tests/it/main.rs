@@ -6,6 +6,7 @@ mod admin;
 mod copiers;
 mod groups;
 mod share;
+mod stuck;
 mod surveys;
 mod transactions;
 mod waits;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client::admin::GroupOverview;
+use ottla_client::admin::{GroupOverview, UnreadRecords};
 use ottla_client::{Admin, Lane, Target};
 use ottla_console::pages::groups::ShareGroupTotals;
 use ottla_env::Env;
@@ -42,8 +42,7 @@ pub(super) async fn totals(
     let offsets =
         call.env.timeout(ANSWER_MAX, admin.share_group_offsets(&group.listing.group)).await;
     let given_up = offsets.ok().and_then(Result::ok).and_then(|offsets| {
-        i64::try_from(offsets.values().filter_map(|one| one.given_up).fold(0, u64::saturating_add))
-            .ok()
+        UnreadRecords::total(offsets.values().map(|one| i64::try_from(one.given_up?).ok()))
     });
     Ok(ShareGroupTotals {
         waiting: sum(QueueCounts::waiting).into(),

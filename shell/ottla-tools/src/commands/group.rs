@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use ottla_client::admin::{GroupDescription, OffsetMove, PartitionLag};
+use ottla_client::admin::{GroupDescription, GroupOverview, GroupSurvey, OffsetMove, PartitionLag};
 use ottla_client::{Admin, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
@@ -100,18 +100,18 @@ pub fn run(command: GroupCommand) -> Exit {
 
 async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
     let survey = admin.survey_listed(admin.list_groups().await?).await?;
-    for (broker, error) in &survey.failed {
-        let error = error.to_string();
-        output::eprint_line(&format!(
-            "warning: the lag leaves out broker {broker}: {}",
-            output::escape_control(&error)
-        ));
-    }
+    warn_of_gaps(&survey);
     let mut table = table::table(&["GROUP", "TYPE", "STATE", "COORDINATOR", "LAG"]);
     let mut objects = Vec::new();
     for group in &survey.groups {
         let listed = &group.listing;
         let lag = group.lag();
+        if let records @ 1.. = group.uncommitted() {
+            output::eprint_line(&format!(
+                "warning: the lag of {} leaves out {records} records in partitions without a committed offset",
+                output::escape_control(&listed.group)
+            ));
+        }
         table.add_row([
             &*listed.group,
             &*listed.kind,
@@ -127,10 +127,33 @@ async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
             "coordinator": listed.coordinator,
             "lag": lag,
             "lag_seconds": group.lag_ms().map(|ms| ms as f64 / 1e3),
+            "uncommitted": group.uncommitted(),
+            "removed_unread": group.removed_unread(),
         }));
     }
     output::print(&flags.output.list(&table, objects));
     Ok(Exit::Done)
+}
+
+/// Names the brokers that have not answered.
+pub(super) fn warn_of_gaps(survey: &GroupSurvey) {
+    for (broker, error) in &survey.failed {
+        let error = error.to_string();
+        output::eprint_line(&format!(
+            "warning: the lag leaves out broker {broker}: {}",
+            output::escape_control(&error)
+        ));
+    }
+}
+
+/// A line about the records that a group has missed, if there are any.
+pub(super) fn removed_text(group: &GroupOverview) -> String {
+    match group.removed_unread() {
+        Some(records @ 1..) => {
+            format!("records that retention or DeleteRecords removed unread: {records}\n")
+        }
+        _ => String::new(),
+    }
 }
 
 fn committed(row: &PartitionLag) -> Option<i64> {
@@ -185,34 +208,45 @@ async fn describe_consumers(
 ) -> CommandResult<Vec<(String, Value)>> {
     let described = admin.describe_groups(names).await.into_iter();
     let (kinds, groups): (Vec<_>, Vec<_>) = described.collect::<Result<_, _>>()?;
-    let lags = admin.group_lags(&groups).await?;
-    let all = || kinds.iter().zip(&groups).zip(&lags);
+    let survey = admin.survey_described(&groups).await?;
+    warn_of_gaps(&survey);
+    let surveyed = |one: &GroupDescription| {
+        survey.groups.iter().find(|found| found.listing.group == one.group)
+    };
+    let all = || kinds.iter().zip(&groups).zip(groups.iter().filter_map(surveyed));
     // Brokers before 3.9 describe a group that does not exist as dead.
     if let Some(((_, dead), _)) =
-        all().find(|((_, one), rows)| one.state == "Dead" && rows.is_empty())
+        all().find(|((_, one), found)| one.state == "Dead" && found.partitions.is_empty())
     {
         let doing = format!("describe group \"{}\"", dead.group);
         let code = ErrorCode::GroupIdNotFound;
         return Err(ottla_client::Error::Answer { code, doing, message: None }.into());
     }
-    let unknown = lags.iter().flatten().filter(|row| row.end.is_none()).count();
+    let unknown = survey
+        .groups
+        .iter()
+        .flat_map(|group| &group.partitions)
+        .filter(|row| row.end.is_none())
+        .count();
     if unknown > 0 {
         output::eprint_line(&format!(
             "warning: the lag leaves out {unknown} partitions whose end is unknown"
         ));
     }
     let mut described = Vec::with_capacity(groups.len());
-    for ((kind, one), rows) in all() {
+    for ((kind, one), found) in all() {
         let events = admin.group_events(&one.group).await?;
-        let mut object = described_json(kind, one, rows);
+        let mut object = described_json(kind, one, found);
         object["events"] = events::json(&events);
-        described.push((described_text(kind, one, rows) + &events::text(&events), object));
+        described.push((described_text(kind, one, found) + &events::text(&events), object));
     }
     Ok(described)
 }
 
-fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag]) -> String {
-    let total: i64 = rows.iter().filter_map(PartitionLag::unread).fold(0, i64::saturating_add);
+fn described_text(kind: &str, described: &GroupDescription, group: &GroupOverview) -> String {
+    let rows = &group.partitions;
+    let total = if rows.is_empty() { Some(0) } else { group.lag() };
+    let total = total.map_or("unknown".to_owned(), |lag| lag.to_string());
     let protocol = output::escape_control(if described.protocol.is_empty() {
         "-"
     } else {
@@ -229,6 +263,12 @@ fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag
     if rows.is_empty() {
         return text;
     }
+    if let records @ 1.. = group.uncommitted() {
+        text += &format!(
+            "records in partitions without a committed offset: {records}; a consumer is stuck at the first, or has begun after the last\n"
+        );
+    }
+    text += &removed_text(group);
     let header = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "CLIENT", "HOST"];
     let mut table = table::table(&header);
     for row in rows {
@@ -250,7 +290,7 @@ fn described_text(kind: &str, described: &GroupDescription, rows: &[PartitionLag
     text
 }
 
-fn described_json(kind: &str, described: &GroupDescription, rows: &[PartitionLag]) -> Value {
+fn described_json(kind: &str, described: &GroupDescription, group: &GroupOverview) -> Value {
     let members = described.members.iter().map(|member| {
         json!({
             "member_id": &*member.member_id,
@@ -260,13 +300,15 @@ fn described_json(kind: &str, described: &GroupDescription, rows: &[PartitionLag
             "partitions": member.assignment.iter().map(partition_json).collect::<Vec<_>>(),
         })
     });
-    let partitions = rows.iter().map(|row| {
+    let partitions = group.partitions.iter().map(|row| {
         json!({
             "topic": &*row.partition.topic,
             "partition": row.partition.partition,
             "committed": committed(row),
             "end_offset": row.end,
             "lag": row.unread(),
+            "uncommitted": row.uncommitted(),
+            "removed_unread": row.removed_unread(),
             "member_id": row.member.map(|index| described.members[index].member_id.to_string()),
         })
     });
@@ -277,6 +319,9 @@ fn described_json(kind: &str, described: &GroupDescription, rows: &[PartitionLag
         "protocol_type": &*described.protocol_type,
         "assignor": &*described.protocol,
         "coordinator": described.coordinator,
+        "lag": group.lag(),
+        "uncommitted": group.uncommitted(),
+        "removed_unread": group.removed_unread(),
         "members": members.collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),
     })

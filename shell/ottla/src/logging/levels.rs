@@ -20,7 +20,7 @@ const LOGGERS: [(&str, &[&str]); 13] = [
     ("kafka.log.LogCleaner", &["ottla_replica_manager::drivers::cleaner", "ottla_log::upkeep::cleaning"]),
     ("kafka.network", &["ottla_broker::net", "ottla_broker::security", "ottla_http"]),
     ("kafka.server.BrokerLifecycleManager", &["ottla_broker::drivers::lifecycle"]),
-    ("kafka.server.KafkaApis", &["ottla_broker::api"]),
+    ("kafka.server.KafkaApis", &["ottla_broker::api", "ottla_broker::refusal_log"]),
     ("kafka.server.ReplicaFetcherThread", &["ottla_replica_manager::drivers::fetchers"]),
     ("org.apache.kafka.clients", &["ottla_client"]),
     ("org.apache.kafka.raft", &["ottla_quorum", "ottla_broker::drivers::metadata"]),

@@ -12,6 +12,7 @@ use ottla_protocol::{Decoder, Encoder, ErrorCode, Message, Request, Str};
 use crate::node::{Folder, Node, WAIT_MAX, finish, ottla};
 
 mod log;
+mod stuck;
 mod telemetry;
 
 #[test]

@@ -26,7 +26,8 @@ impl ClassicGroup {
             return;
         }
         let timeout_ms = Some(member.session_timeout_ms);
-        self.report(step, member_id, MemberEventKind::SessionTimeout { timeout_ms });
+        let is_static = member.instance_id.is_some();
+        self.report(step, member_id, MemberEventKind::SessionTimeout { timeout_ms, is_static });
         self.drop_member(step, member_id);
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(step),

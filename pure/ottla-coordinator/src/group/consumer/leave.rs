@@ -31,6 +31,8 @@ pub(super) fn leave(
             revoking: OwnedPartitions::new(),
             ..ConsumerMember::clone(&member)
         };
+        let kind = MemberEventKind::LeftTemporarily;
+        step.report(&request.group_id, &member.member_id, &member.client, kind);
         draft.put_current(&away);
         limit_revocation(step, &request.group_id, &away);
         draft.finish(groups, step);
@@ -63,7 +65,7 @@ pub(crate) fn timeout(
     let kind = match wait {
         MemberWait::Session => {
             let timeout_ms = member.classic.as_ref().map(|classic| classic.session_timeout_ms);
-            MemberEventKind::SessionTimeout { timeout_ms }
+            MemberEventKind::SessionTimeout { timeout_ms, is_static: member.instance_id.is_some() }
         }
         MemberWait::Revocation | MemberWait::Join => {
             MemberEventKind::RebalanceTimeout { timeout_ms: member.rebalance_timeout_ms }

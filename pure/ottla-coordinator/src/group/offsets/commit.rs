@@ -11,8 +11,9 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::group::classic::GroupState;
 use crate::group::command::{GroupReply, GroupToken};
-use crate::group::committed::CommittedOffset;
+use crate::group::committed::{CommittedOffset, LogStartOffsets};
 use crate::group::hard::{Hard, StoredGroup};
+use crate::group::offsets::fetch::is_same_topic;
 use crate::group::records;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -27,16 +28,17 @@ const DEFAULT_RETENTION: i64 = -1;
 /// Limit for the names in the records of one commit. The request has each name once, but each record repeats it.
 const NAMES_BYTES_MAX: usize = 16 << 20;
 
-pub(crate) fn commit(
-    groups: &mut LiveGroups,
-    hard: &Hard,
-    step: &mut GroupStep,
-    token: GroupToken,
-    version: i16,
-    request: &OffsetCommitRequest,
-) {
-    let valid = validate(groups, hard, step, version, request);
-    append_and_reply(step, token, valid, request);
+/// A request with its context.
+pub(crate) struct Commit {
+    pub(crate) token: GroupToken,
+    pub(crate) version: i16,
+    pub(crate) request: OffsetCommitRequest,
+    pub(crate) log_starts: LogStartOffsets,
+}
+
+pub(crate) fn commit(groups: &mut LiveGroups, hard: &Hard, step: &mut GroupStep, commit: &Commit) {
+    let valid = validate(groups, hard, step, commit.version, &commit.request);
+    append_and_reply(hard, step, valid, commit);
 }
 
 /// Commits offsets as part of the producer's transaction (KIP-447). During a rebalance this is allowed: the offsets
@@ -45,11 +47,10 @@ pub(crate) fn commit_in_transaction(
     groups: &mut LiveGroups,
     hard: &Hard,
     step: &mut GroupStep,
-    token: GroupToken,
-    version: i16,
     producer: TransactionalProducer,
-    request: &OffsetCommitRequest,
+    commit: &Commit,
 ) {
+    let request = &commit.request;
     // Old requests and some clients name no member. The producer's epoch then fences zombies.
     let names_member = request.generation_id_or_member_epoch >= 0
         || !request.member_id.is_empty()
@@ -59,23 +60,24 @@ pub(crate) fn commit_in_transaction(
         Err(ErrorCode::RebalanceInProgress) => Ok(()),
         // Older producers do not know these errors, and would treat them as fatal.
         Err(ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound)
-            if version < TRANSACTION_GROUP_ID_NOT_FOUND_VERSION =>
+            if commit.version < TRANSACTION_GROUP_ID_NOT_FOUND_VERSION =>
         {
             Err(ErrorCode::IllegalGeneration)
         }
         valid => valid,
     };
     step.decision.producer = Some(producer);
-    append_and_reply(step, token, valid, request);
+    append_and_reply(hard, step, valid, commit);
 }
 
 /// Appends the offsets of a valid request.
 fn append_and_reply(
+    hard: &Hard,
     step: &mut GroupStep,
-    token: GroupToken,
     valid: Result<(), ErrorCode>,
-    request: &OffsetCommitRequest,
+    commit: &Commit,
 ) {
+    let request = &commit.request;
     let answer = |topic: &OffsetCommitRequestTopic,
                   code: &dyn Fn(&CommitPartition) -> ErrorCode| {
         let partitions = topic.partitions.iter().map(|partition| OffsetCommitResponsePartition {
@@ -94,12 +96,12 @@ fn append_and_reply(
         Err(error) => request.topics.iter().map(|t| answer(t, &|_| error)).collect(),
         Ok(()) => {
             let limit = step.settings.offset_metadata_max;
-            append_commits(step, request);
+            append_commits(hard, step, commit);
             request.topics.iter().map(|t| answer(t, &|p| metadata_error(p, limit))).collect()
         }
     };
     let response = OffsetCommitResponse { topics, ..Default::default() };
-    step.complete(token, GroupReply::OffsetCommit(response));
+    step.complete(commit.token, GroupReply::OffsetCommit(response));
 }
 
 type CommitPartition = OffsetCommitRequestPartition;
@@ -144,16 +146,27 @@ fn check_size(request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
     if bytes > NAMES_BYTES_MAX { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
 }
 
-fn append_commits(step: &mut GroupStep, request: &OffsetCommitRequest) {
+fn append_commits(hard: &Hard, step: &mut GroupStep, commit: &Commit) {
+    let Commit { request, log_starts, .. } = commit;
     let expire_timestamp_ms = match request.retention_time_ms {
         DEFAULT_RETENTION => None,
         retention_ms => Some(step.now.wall_ms.saturating_add(retention_ms)),
     };
+    let committed = hard.offsets().committed().of_group(&request.group_id);
     for topic in &request.topics {
+        let committed = committed.and_then(|topics| topics.get(&topic.name));
         for partition in &topic.partitions {
             if metadata_error(partition, step.settings.offset_metadata_max) != ErrorCode::None {
                 continue;
             }
+            let index = partition.partition_index;
+            let log_start = log_starts.get(&(topic.topic_id, index)).copied().unwrap_or(0);
+            let removed_unread = committed
+                .and_then(|partitions| partitions.get(&index))
+                .filter(|previous| is_same_topic(previous.topic_id, topic.topic_id))
+                .map_or(0, |previous| {
+                    previous.removed_unread_at(partition.committed_offset, log_start)
+                });
             let offset = CommittedOffset {
                 record_offset: -1,
                 offset: partition.committed_offset,
@@ -162,8 +175,8 @@ fn append_commits(step: &mut GroupStep, request: &OffsetCommitRequest) {
                 commit_timestamp_ms: step.now.wall_ms,
                 expire_timestamp_ms,
                 topic_id: topic.topic_id,
+                removed_unread,
             };
-            let index = partition.partition_index;
             let record = records::offset_commit(&request.group_id, &topic.name, index, &offset);
             step.append(record);
         }

@@ -12,6 +12,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::group::committed::CommittedOffset;
 use crate::group::hard::{Hard, StoredGroup};
+use crate::group::records::removed_if_any;
 
 /// Returned if no offset was committed.
 const INVALID_OFFSET: i64 = -1;
@@ -92,7 +93,7 @@ pub(crate) fn fetch(
 }
 
 /// An offset of a deleted topic does not count for a new topic of the same name. A zero id is unknown and matches.
-fn is_same_topic(committed: Uuid, asked: Uuid) -> bool {
+pub(super) fn is_same_topic(committed: Uuid, asked: Uuid) -> bool {
     committed == asked || committed == Uuid::ZERO || asked == Uuid::ZERO
 }
 
@@ -102,6 +103,7 @@ fn found(partition_index: i32, offset: &CommittedOffset) -> OffsetFetchResponseP
         committed_offset: offset.offset,
         committed_leader_epoch: offset.leader_epoch,
         metadata: Some(offset.metadata.clone()),
+        unknown_tagged_fields: Vec::from_iter(removed_if_any(offset.removed_unread)),
         ..Default::default()
     }
 }

@@ -82,6 +82,14 @@ impl StreamsGroup {
         Some(self.assignment_time_ms).filter(|time_ms| self.is_empty() && *time_ms != 0)
     }
 
+    /// The topics that the group's members read.
+    pub fn subscribed_topics(&self) -> impl Iterator<Item = &Str> {
+        self.topology
+            .iter()
+            .flat_map(|topology| topology.readers.keys())
+            .filter(|topic| self.is_subscribed_to(topic))
+    }
+
     /// An empty group counts as subscribed to nothing, so that its offsets expire.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         !self.is_empty() && self.topology.as_ref().is_some_and(|t| t.readers.contains_key(topic))

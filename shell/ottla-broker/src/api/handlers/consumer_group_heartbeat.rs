@@ -47,6 +47,9 @@ pub(crate) async fn handle<E: Env>(
     node.env.fill_random(&mut random);
     let new_member_id = Str::from(Uuid::from_random(random).to_string());
     let group_id = request.group_id.clone();
+    if request.member_epoch < 0 {
+        node.coordinators.rebalances.add_leave(&group_id, &request.member_id, context.peer);
+    }
     let version = context.version;
     let access = RequestAccess::of(node, context, ApiKey::ConsumerGroupHeartbeat);
     let requester = access.map(|access| Box::new(access.requester));

@@ -24,7 +24,7 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListOffsetsRequest,
 };
-use ottla_protocol::private_fields::GivenUp;
+use ottla_protocol::private_fields::{GivenUp, QueueProgress};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::list_offsets::{CONSUMER, LATEST};
@@ -39,6 +39,14 @@ const UNKNOWN: i64 = -1;
 /// A topic id and a partition.
 type TopicPlace = (Uuid, i32);
 
+/// The optional parts of a response.
+#[derive(Clone, Copy)]
+struct WantedParts {
+    lag: bool,
+    given_up: bool,
+    progress: bool,
+}
+
 pub(crate) async fn handle<E: Env>(
     node: &Arc<Node<E>>,
     context: &RequestContext,
@@ -46,11 +54,15 @@ pub(crate) async fn handle<E: Env>(
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::new();
     let mut names = RepeatedNames::default();
-    let has_given_up = GivenUp::is_asked(&request.unknown_tagged_fields);
+    let wanted = WantedParts {
+        lag: context.version >= LAG_VERSION,
+        given_up: GivenUp::is_asked(&request.unknown_tagged_fields),
+        progress: QueueProgress::is_asked(&request.unknown_tagged_fields),
+    };
     for asked in request.groups {
         let group_id = asked.group_id.clone();
         let described = match names.admit(&group_id) {
-            Ok(()) => describe(node, asked, context.version >= LAG_VERSION, has_given_up).await,
+            Ok(()) => describe(node, asked, wanted).await,
             Err(code) => Err(Refusal::bare(code)),
         };
         let (error_code, error_message) = error_of(described.as_ref().err());
@@ -66,11 +78,16 @@ pub(crate) async fn handle<E: Env>(
     DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
 }
 
+/// The stored state of a share group that this node coordinates, with the lag and all tagged fields.
+pub(crate) async fn of_own_group<E: Env>(node: &Node<E>, group: &Str) -> Option<Vec<TopicStarts>> {
+    let asked = AskedGroup { group_id: group.clone(), topics: None, ..Default::default() };
+    describe(node, asked, WantedParts { lag: true, given_up: true, progress: true }).await.ok()
+}
+
 async fn describe<E: Env>(
     node: &Node<E>,
     asked: AskedGroup,
-    has_lag: bool,
-    has_given_up: bool,
+    wanted: WantedParts,
 ) -> Result<Vec<TopicStarts>, Refusal> {
     let image = node.metadata.image();
     let group = asked.group_id;
@@ -98,7 +115,7 @@ async fn describe<E: Env>(
     let states =
         node.coordinators.share_state.ask(places.into_iter().map(question).collect()).await;
     let started =
-        states.iter().filter(|(_, state)| has_lag && state.as_ref().is_ok_and(is_counted));
+        states.iter().filter(|(_, state)| wanted.lag && state.as_ref().is_ok_and(is_counted));
     let ends = high_watermarks(node, &image, started.map(|(place, _)| *place).collect()).await;
 
     let topics = topics.into_iter().map(|(topic_name, partitions)| {
@@ -117,17 +134,23 @@ async fn describe<E: Env>(
                     let (error_code, error_message) = error_of(Some(refusal));
                     PartitionStart { error_code, error_message, ..none }
                 }
-                Some(Ok(StoredShare { leader_epoch, progress, .. })) => {
+                Some(Ok(stored @ StoredShare { leader_epoch, progress, .. })) => {
                     let finished =
                         progress.start_offset.saturating_add(progress.complete_count.into());
                     let lag =
                         ends.get(&place).map_or(UNKNOWN, |end| end.saturating_sub(finished).max(0));
-                    let given_up = has_given_up.then(|| GivenUp::field(progress.given_up));
+                    let given_up = wanted.given_up.then(|| GivenUp::field(progress.given_up));
+                    let known = QueueProgress {
+                        first_unfinished: stored.first_unfinished.unwrap_or(progress.start_offset),
+                        finished,
+                        removed_unread: progress.removed_unread,
+                    };
+                    let known = (wanted.progress && is_counted(stored)).then(|| known.field());
                     PartitionStart {
                         start_offset: progress.start_offset,
                         leader_epoch: *leader_epoch,
                         lag,
-                        unknown_tagged_fields: Vec::from_iter(given_up),
+                        unknown_tagged_fields: given_up.into_iter().chain(known).collect(),
                         ..none
                     }
                 }

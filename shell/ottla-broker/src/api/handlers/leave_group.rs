@@ -21,6 +21,9 @@ pub(crate) async fn handle<E: Env>(
 ) -> LeaveGroupResponse {
     let version = context.version;
     let group_id = request.group_id.clone();
+    // A consumer names only itself. Requests with more members come from an administrator.
+    let member_id = request.members.first().map_or(&request.member_id, |member| &member.member_id);
+    node.coordinators.rebalances.add_leave(&group_id, member_id, context.peer);
     let image = node.metadata.image();
     let command = |token| ShardCommand::LeaveGroup { token, image, version, request };
     let asked = node.coordinators.groups.ask(&group_id, command);

@@ -17,7 +17,9 @@ use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::api::context::RequestContext;
+use crate::api::log_starts;
 use crate::api::named_topic::NamedTopic;
+use crate::log::TransactionRule;
 use crate::node::Node;
 
 /// First version that names topics by id.
@@ -39,15 +41,25 @@ pub(crate) async fn handle<E: Env>(
         request.topics.extend(known);
     }
     if !request.topics.is_empty() {
-        let group_id = request.group_id.clone();
-        let command = |token| ShardCommand::OffsetCommit { token, version, request };
-        match node.coordinators.groups.ask(&group_id, command).await {
+        match commit(node, version, request).await {
             Ok(GroupReply::OffsetCommit(response)) => add_errors(&mut topics, &response),
             Ok(_) => fail(&mut topics, ErrorCode::UnknownServerError),
             Err(error) => fail(&mut topics, error),
         }
     }
     OffsetCommitResponse { topics, ..Default::default() }
+}
+
+async fn commit<E: Env>(
+    node: &Node<E>,
+    version: i16,
+    request: OffsetCommitRequest,
+) -> Result<GroupReply, ErrorCode> {
+    let groups = &node.coordinators.groups;
+    let live = groups.shard_of(&request.group_id).await?;
+    let log_starts = log_starts::of_commit(node, &live, &request).await;
+    let command = |token| ShardCommand::OffsetCommit { token, version, request, log_starts };
+    groups.ask_shard(&live, TransactionRule::Any, command).await
 }
 
 /// Separates the partitions of a topic: those that do not exist get an error in the response, the others go to the coordinator.

@@ -19,6 +19,7 @@ use ottla_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use ottla_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use ottla_protocol::private_fields::RemovedUnread;
 use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 
 use crate::api::access::RequestAccess;
@@ -49,6 +50,12 @@ pub(crate) async fn handle<E: Env>(
                 Ok(()) => fetch(node, access, context.version, require_stable, group).await,
                 Err(error) => failed(group.group_id, error),
             });
+        }
+        if !RemovedUnread::is_asked(&request.unknown_tagged_fields) {
+            let topics = groups.iter_mut().flat_map(|group| &mut group.topics);
+            topics
+                .flat_map(|topic| &mut topic.partitions)
+                .for_each(|one| one.unknown_tagged_fields.clear());
         }
         return OffsetFetchResponse { groups, ..Default::default() };
     }

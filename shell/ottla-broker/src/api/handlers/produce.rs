@@ -206,7 +206,7 @@ impl<E: Env> Append<E> {
                         place: (self.response.responses.len(), response.partition_responses.len()),
                     }),
                     Ok((appended, None)) => self.mark.raise(appended.dir_index, appended.lsn),
-                    Err(_) => {}
+                    Err(failed) => measure::log_refusal(node, context, &batch, &failed.error),
                 }
                 let outcome = outcome.map(|(appended, _)| appended);
                 response.partition_responses.push(answered(data.index, outcome));

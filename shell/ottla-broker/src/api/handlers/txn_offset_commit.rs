@@ -26,6 +26,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::api::context::RequestContext;
+use crate::api::log_starts;
 use crate::api::named_topic::NamedTopic;
 use crate::drivers::coordinator::{CoordinatedTopic, LiveShard};
 use crate::drivers::groups::Groups;
@@ -136,8 +137,14 @@ async fn commit<E: Env>(
         topics,
         ..Default::default()
     };
-    let command =
-        |token| ShardCommand::TransactionalOffsetCommit { token, version, producer, request };
+    let log_starts = log_starts::of_commit(node, &live, &request).await;
+    let command = |token| ShardCommand::TransactionalOffsetCommit {
+        token,
+        version,
+        producer,
+        request,
+        log_starts,
+    };
     match node.coordinators.groups.ask_shard(&live, rule, command).await? {
         GroupReply::OffsetCommit(response) => {
             let errors = response.topics.into_iter().flat_map(|topic| {

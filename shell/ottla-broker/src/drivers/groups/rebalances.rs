@@ -1,5 +1,6 @@
 //! Logs why groups rebalance, and keeps the recent causes for the commands and the console.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ottla_coordinator::{GroupShard, MemberEventKind, Now, RebalanceHistory};
@@ -43,6 +44,11 @@ impl<E: Env> RebalanceLog<E> {
         Some(self.env.spawn_lasting("rebalance log", Arc::clone(self).run(events)))
     }
 
+    /// Notes a request to leave a group, before the coordinator handles it. `peer` identifies the client's connection.
+    pub(crate) fn add_leave(&self, group: &str, member_id: &str, peer: SocketAddr) {
+        self.history.lock().add_leave(self.now(), group, member_id, peer.to_string());
+    }
+
     /// The recent events of a group, the oldest first.
     pub(crate) fn events(&self, group: &str) -> Vec<GroupEvent> {
         self.history.lock().events(group)
@@ -75,6 +81,7 @@ impl<E: Env> RebalanceLog<E> {
             let group = effect.group.as_str();
             let message = match effect.kind {
                 MemberEventKind::JoinRefused { .. } => "a client cannot join its group",
+                MemberEventKind::LeftTemporarily => "a static member has left its group",
                 _ => "a group rebalances",
             };
             if fix.is_empty() {

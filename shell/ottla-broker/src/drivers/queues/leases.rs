@@ -13,7 +13,7 @@ use super::QueueDriver;
 
 /// How long the queues stay loaded after the last lock can have expired. Loading them again is costly, because it reads their
 /// pending records.
-const LINGER: Duration = Duration::from_secs(60);
+pub(super) const LINGER: Duration = Duration::from_secs(60);
 
 impl<E: Env> QueueDriver<E> {
     /// Keeps the group's queues loaded for a request that may lock records until `deadline`.

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use super::led::{AckSender, LedQueue, LedState, NOT_LEADER, QueueTrust};
 use super::{QueueDriver, dead_letters, reports};
-use crate::drivers::share_state::link::RestoredShare;
+use crate::drivers::share_state::link::{RestoredShare, StoredCounts};
 
 /// Pause before a write that follows a failed one.
 const WRITE_PAUSE: Duration = Duration::from_millis(200);
@@ -67,7 +67,7 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
              group's workers and run `ottla queue reset`"
         );
     }
-    let RestoredShare { state: stored, given_up, ranges_max } = stored?;
+    let RestoredShare { state: stored, counts, ranges_max } = stored?;
     let state_epoch = stored.state_epoch;
     let mut start_offset = stored.start_offset;
     if start_offset < 0 {
@@ -82,7 +82,11 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
                 delivery_complete_count: 0,
                 ..Default::default()
             };
-            driver.link.write(key, write, 0).await.map_err(|refusal| refusal.code)?;
+            driver
+                .link
+                .write(key, write, StoredCounts::default())
+                .await
+                .map_err(|refusal| refusal.code)?;
         }
     }
     let pauses = driver.table.lock().pauses.take(key);
@@ -91,7 +95,8 @@ async fn load<E: Env>(driver: &QueueDriver<E>, queue: &LedQueue<E>) -> Result<i3
         let now = queue.time();
         let mut machine = SharedQueue::restore(rules, now, start_offset, &stored.state_batches);
         machine.allow_ranges(ranges_max);
-        machine.resume_given_up(given_up);
+        machine.resume_given_up(counts.given_up);
+        machine.resume_removed_unread(counts.removed_unread);
         machine.resume_pauses(&pauses);
         machine.advance(now, queue.partition.log.offsets().log_start_offset);
         state.machine = Some(machine);
@@ -198,7 +203,11 @@ impl<'a, E: Env> QueueTask<'a, E> {
             if state.trust == QueueTrust::Doubted {
                 state.trust = QueueTrust::Tested;
             }
-            self.write = Some(Box::pin(self.send(write, machine.given_up_to_store())));
+            let counts = StoredCounts {
+                given_up: machine.given_up_to_store(),
+                removed_unread: machine.removed_unread(),
+            };
+            self.write = Some(Box::pin(self.send(write, counts)));
         }
         if state.ended.is_some() {
             // The next leader finds the pending dead-letter records in the stored state.
@@ -229,7 +238,7 @@ impl<'a, E: Env> QueueTask<'a, E> {
     fn send(
         &self,
         write: PartitionData,
-        given_up: u64,
+        counts: StoredCounts,
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<'a, E> {
         let Self { driver, queue, state_epoch, has_write_failed, .. } = *self;
         let partition = queue.key.partition;
@@ -239,7 +248,7 @@ impl<'a, E: Env> QueueTask<'a, E> {
             if has_write_failed {
                 queue.env.sleep(WRITE_PAUSE).await;
             }
-            let written = driver.link.write(&queue.key, write, given_up).await;
+            let written = driver.link.write(&queue.key, write, counts).await;
             if let Err(refusal) = &written
                 && driver.warnings.is_over(&queue.env)
             {

@@ -43,9 +43,16 @@ pub(crate) struct ShareStateLink<E: Env> {
 /// The stored state of one share-partition.
 pub(crate) struct RestoredShare {
     pub(crate) state: read_share_group_state_response::PartitionResult,
-    pub(crate) given_up: u64,
+    pub(crate) counts: StoredCounts,
     /// The maximum number of offset ranges that the share coordinator stores for this share-partition.
     pub(crate) ranges_max: usize,
+}
+
+/// Ottla's own counts in the state of a share-partition. The share coordinator keeps the highest value of each.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct StoredCounts {
+    pub(crate) given_up: u64,
+    pub(crate) removed_unread: u64,
 }
 
 impl<E: Env> ShareStateLink<E> {
@@ -67,7 +74,10 @@ impl<E: Env> ShareStateLink<E> {
         let ranges_max = if stored.is_narrow { RECORD_RANGES_MAX } else { STATE_RANGES_MAX };
         Ok(RestoredShare {
             state: wire::read_result(&stored),
-            given_up: stored.progress.given_up,
+            counts: StoredCounts {
+                given_up: stored.progress.given_up,
+                removed_unread: stored.progress.removed_unread,
+            },
             ranges_max,
         })
     }
@@ -77,11 +87,12 @@ impl<E: Env> ShareStateLink<E> {
         &self,
         key: &ShareStateKey,
         write: write_share_group_state_request::PartitionData,
-        given_up: u64,
+        counts: StoredCounts,
     ) -> Result<(), Refusal> {
         let mut operation = wire::write_operation(&write, true);
         if let StateOperation::Write { progress, .. } = &mut operation {
-            progress.given_up = given_up;
+            progress.given_up = counts.given_up;
+            progress.removed_unread = counts.removed_unread;
         }
         self.ask_one(key, operation).await.map(drop)
     }

@@ -8,9 +8,11 @@ use ottla_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, OffsetFetchRequest,
     OffsetFetchResponse,
 };
+use ottla_protocol::private_fields::{QueueProgress, RemovedUnread};
 
 use super::GroupSurvey;
 use crate::admin::{Admin, PartitionLag};
+use crate::error::Error;
 use crate::offsets::Committed;
 use crate::topic_partition::TopicPartition;
 
@@ -25,11 +27,38 @@ impl<E: Env> Admin<E> {
             survey.add_starts(answer);
         }
     }
+
+    /// Adds only the stored counts of removed records, to partitions that have their offsets already.
+    pub(super) async fn add_removed(&self, survey: &mut GroupSurvey) {
+        let requests = survey.requests(|_| true, offsets_request);
+        for (_, answer) in self.round(requests, &mut survey.failed).await {
+            for found in answer.groups {
+                let Some(group) = survey.answered(&found.group_id, found.error_code) else {
+                    continue;
+                };
+                for topic in &found.topics {
+                    for one in &topic.partitions {
+                        let partition = TopicPartition::new(&topic.name, one.partition_index);
+                        if let Ok(at) =
+                            group.partitions.binary_search_by(|row| row.partition.cmp(&partition))
+                        {
+                            group.partitions[at].stored_removed =
+                                RemovedUnread::among(&one.unknown_tagged_fields).unwrap_or(0);
+                        }
+                    }
+                }
+            }
+        }
+    }
 }
 
 fn offsets_request(names: Vec<Str>) -> OffsetFetchRequest {
     let group = |group_id| OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() };
-    OffsetFetchRequest { groups: names.into_iter().map(group).collect(), ..Default::default() }
+    OffsetFetchRequest {
+        groups: names.into_iter().map(group).collect(),
+        unknown_tagged_fields: vec![RemovedUnread::question()],
+        ..Default::default()
+    }
 }
 
 fn starts_request(names: Vec<Str>) -> DescribeShareGroupOffsetsRequest {
@@ -38,7 +67,10 @@ fn starts_request(names: Vec<Str>) -> DescribeShareGroupOffsetsRequest {
         topics: None,
         ..Default::default()
     });
-    DescribeShareGroupOffsetsRequest { groups: groups.collect(), ..Default::default() }
+    DescribeShareGroupOffsetsRequest {
+        groups: groups.collect(),
+        unknown_tagged_fields: vec![QueueProgress::question()],
+    }
 }
 
 impl GroupSurvey {
@@ -54,7 +86,10 @@ impl GroupSurvey {
                         metadata: one.metadata.unwrap_or_default(),
                     };
                     let partition = TopicPartition::new(&topic.name, one.partition_index);
-                    PartitionLag::new(partition, Some(committed), None)
+                    let mut row = PartitionLag::new(partition, Some(committed), None);
+                    row.stored_removed =
+                        RemovedUnread::among(&one.unknown_tagged_fields).unwrap_or(0);
+                    row
                 }));
             }
         }
@@ -64,9 +99,15 @@ impl GroupSurvey {
         for found in answer.groups {
             let Some(group) = self.answered(&found.group_id, found.error_code) else { continue };
             for topic in found.topics {
+                if let Some(one) = topic.partitions.iter().find(|one| one.error_code != 0) {
+                    group.error.get_or_insert_with(|| {
+                        Error::answer(one.error_code, "read the state of the share group", None)
+                    });
+                }
                 group.partitions.extend(topic.partitions.iter().map(|one| {
+                    let progress = QueueProgress::among(&one.unknown_tagged_fields);
                     let start = (one.error_code == 0 && one.start_offset >= 0).then(|| Committed {
-                        offset: one.start_offset,
+                        offset: progress.map_or(one.start_offset, |known| known.first_unfinished),
                         leader_epoch: one.leader_epoch,
                         metadata: Str::default(),
                     });
@@ -74,6 +115,8 @@ impl GroupSurvey {
                     let mut row = PartitionLag::new(partition, start, None);
                     row.unfinished =
                         Some(one.lag).filter(|lag| *lag >= 0 && row.committed.is_some());
+                    row.finished = progress.map(|known| known.finished);
+                    row.stored_removed = progress.map_or(0, |known| known.removed_unread);
                     row
                 }));
             }

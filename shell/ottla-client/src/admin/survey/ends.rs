@@ -1,4 +1,4 @@
-//! Adds the end offsets of the partitions to a survey of groups, and the first record that each group has not read.
+//! Adds the start and end offsets of the partitions to a survey of groups, and the first record that each group has not read.
 //!
 //! A survey is a snapshot of all groups with their members and their lag. A row is one partition of one group.
 
@@ -13,16 +13,18 @@ use ottla_protocol::messages::{
     ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::GroupSurvey;
+use super::{GroupOverview, GroupSurvey};
 use crate::admin::{Admin, FailedBrokers, PartitionLag};
 use crate::client::Target;
 use crate::error::Result;
 use crate::extensions::{NextRecord, TIME_ASKER, reflected};
+use crate::topic_partition::TopicPartition;
 
 /// Time that a broker may spend on reading records. The broker caches their timestamps, so the next survey gets further.
 const READ_MAX_MS: i32 = 100;
 const CONSUMER: i32 = -1;
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 
 /// The partitions that groups read, by topic and index.
 #[derive(Default)]
@@ -31,9 +33,19 @@ struct ReadPartitions(BTreeMap<Str, BTreeMap<i32, ReadPartition>>);
 #[derive(Default)]
 struct ReadPartition {
     leader: Option<i32>,
+    log_start: Option<i64>,
     end: Option<i64>,
     /// The committed offsets in order, each with the next record.
     times: Vec<(i64, Option<NextRecord>)>,
+}
+
+/// What a round of ListOffsets requests asks for.
+#[derive(Clone, Copy)]
+enum EndQuestion {
+    /// The offset at [`EARLIEST`] or [`LATEST`].
+    Position(i64),
+    /// The first record from each committed offset on.
+    NextRecords,
 }
 
 impl<E: Env> Admin<E> {
@@ -45,10 +57,16 @@ impl<E: Env> Admin<E> {
         read.add_leaders(
             &self.client.retry(Target::Any, &read.metadata_request(), |_| Ok(())).await?,
         );
-        for (_, answer) in self.round(read.requests(CONSUMER), &mut survey.failed).await {
+        let starts = read.requests(EndQuestion::Position(EARLIEST));
+        for (_, answer) in self.round(starts, &mut survey.failed).await {
+            read.each_answer(&answer, |partition, found| partition.log_start = Some(found.offset));
+        }
+        let ends = read.requests(EndQuestion::Position(LATEST));
+        for (_, answer) in self.round(ends, &mut survey.failed).await {
             read.each_answer(&answer, |partition, found| partition.end = Some(found.offset));
         }
         self.ask_next_records(&mut read, survey.failed.clone()).await;
+        survey.groups.iter_mut().for_each(|group| read.add_uncommitted(group));
         let groups = survey.groups.iter_mut().map(|group| &mut group.partitions);
         read.fill(groups, self.client.env().wall_ms());
         Ok(())
@@ -72,7 +90,7 @@ impl<E: Env> Admin<E> {
     /// Asks the leaders for the first unread record after each committed offset. If a leader does not report it, the lag counts all
     /// offsets after the committed one, and has no age.
     async fn ask_next_records(&self, read: &mut ReadPartitions, mut failed: FailedBrokers) {
-        for (_, answer) in self.round(read.requests(TIME_ASKER), &mut failed).await {
+        for (_, answer) in self.round(read.requests(EndQuestion::NextRecords), &mut failed).await {
             read.each_answer(&answer, ReadPartition::add_next);
         }
     }
@@ -109,15 +127,37 @@ impl ReadPartitions {
                 continue;
             };
             for found in &topic.partitions {
-                if let Some(partition) = read.get_mut(&found.partition_index) {
-                    partition.leader = brokers.get(&found.leader_id).copied();
-                }
+                let partition = read.entry(found.partition_index).or_default();
+                partition.leader = brokers.get(&found.leader_id).copied();
             }
         }
     }
 
-    /// Builds one ListOffsets request per leader: for the end offsets, or for the timestamps at the committed offsets.
-    fn requests(&self, replica_id: i32) -> Vec<(i32, ListOffsetsRequest)> {
+    /// Adds the missing partitions of the topics that a group subscribes to, unless they are empty.
+    ///
+    /// A consumer that crashes at the first record of a partition commits nothing there, and is no member while it is down. Without
+    /// this row its group would seem to have no lag. A group without a protocol type chooses its own partitions, so it gets no rows.
+    fn add_uncommitted(&self, group: &mut GroupOverview) {
+        if group.listing.protocol_type.is_empty() || group.is("share") {
+            return;
+        }
+        let mut missing = Vec::new();
+        for (topic, rows) in group.topics() {
+            for (index, read) in self.0.get(topic).into_iter().flatten() {
+                let is_empty = read.end.is_some() && read.end == read.log_start;
+                if !is_empty
+                    && rows.binary_search_by_key(index, |row| row.partition.partition).is_err()
+                {
+                    missing.push(PartitionLag::new(TopicPartition::new(topic, *index), None, None));
+                }
+            }
+        }
+        group.partitions.append(&mut missing);
+        group.partitions.sort_by(|one, other| one.partition.cmp(&other.partition));
+    }
+
+    /// Builds one ListOffsets request per leader.
+    fn requests(&self, question: EndQuestion) -> Vec<(i32, ListOffsetsRequest)> {
         let mut by_leader = BTreeMap::<i32, Vec<ListOffsetsTopic>>::new();
         for (name, partitions) in &self.0 {
             for (&partition_index, partition) in partitions {
@@ -135,14 +175,18 @@ impl ReadPartitions {
                         }),
                     }
                 };
-                if replica_id == CONSUMER {
-                    ask(LATEST);
+                if let EndQuestion::Position(position) = question {
+                    ask(position);
                     continue;
                 }
                 let behind = partition.times.iter().filter(|(at, _)| Some(*at) < partition.end);
                 behind.for_each(|(offset, _)| ask(reflected(*offset)));
             }
         }
+        let replica_id = match question {
+            EndQuestion::Position(_) => CONSUMER,
+            EndQuestion::NextRecords => TIME_ASKER,
+        };
         let request = |topics| ListOffsetsRequest {
             replica_id,
             topics,
@@ -175,7 +219,8 @@ impl ReadPartitions {
             let Some(read) = self.0.get(&rows[0].partition.topic) else { continue };
             for row in rows {
                 let Some(partition) = read.get(&row.partition.partition) else { continue };
-                row.end = partition.end;
+                row.end = partition.end.or(row.end);
+                row.log_start = partition.log_start;
                 let place = row.committed.as_ref().and_then(|at| partition.place_of(at.offset));
                 row.set_next(place.and_then(|at| partition.times[at].1), now_ms);
             }

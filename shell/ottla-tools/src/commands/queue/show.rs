@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use ottla_client::admin::{ShareGroupDescription, ShareGroupOffset};
+use ottla_client::admin::{
+    GroupListing, GroupOverview, PartitionLag, ShareGroupDescription, ShareGroupOffset,
+};
 use ottla_client::{Admin, Isolation, OffsetSpec, Target, TopicPartition};
 use ottla_env::os::OsEnv;
 use ottla_protocol::messages::DescribeGroupsRequest;
@@ -11,7 +13,7 @@ use ottla_protocol::{ErrorCode, Str};
 use ottla_queue::QueueCounts;
 use serde_json::{Value, json};
 
-use super::super::{ClusterFlags, CommandResult, Failure, Format, consume, table};
+use super::super::{ClusterFlags, CommandResult, Failure, Format, consume, group, table};
 use crate::exit::Exit;
 use crate::output::{self, escape_control};
 
@@ -36,23 +38,28 @@ pub struct DescribeQueue {
 type ShareOffsets = BTreeMap<TopicPartition, ShareGroupOffset>;
 
 pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResult {
-    let mut table = table::table(&["GROUP", "STATE", "MEMBERS", "UNFINISHED", "TOPICS"]);
+    let mut table =
+        table::table(&["GROUP", "STATE", "MEMBERS", "UNFINISHED", "TOPICS", "OLDEST", "GIVEN-UP"]);
     let mut objects = Vec::new();
-    for listed in admin.list_share_groups().await? {
-        let group = match admin.describe_share_group(&listed.group).await {
+    let survey = admin.survey_listed(admin.list_share_groups().await?).await?;
+    group::warn_of_gaps(&survey);
+    for backlog in &survey.groups {
+        let group = match admin.describe_share_group(&backlog.listing.group).await {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => continue,
             described => described?,
         };
         let offsets = admin.share_group_offsets(&group.group).await?;
         let topics = Vec::from_iter(BTreeSet::from_iter(offsets.keys().map(|one| &*one.topic)));
         let members = group.members.len();
-        let lag = total_lag(&offsets);
+        let lag = backlog.lag();
         table.add_row([
             &*group.group,
             &*group.state,
             &members.to_string(),
             &number(lag),
             &topics.join(","),
+            &age(backlog.lag_ms()),
+            &number(total_given_up(&offsets)),
         ]);
         objects.push(json!({
             "group": &*group.group,
@@ -60,6 +67,9 @@ pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResu
             "members": members,
             "unfinished": lag,
             "topics": topics,
+            "oldest_seconds": seconds(backlog.lag_ms()),
+            "given_up": total_given_up(&offsets),
+            "removed_unread": backlog.removed_unread(),
         }));
     }
     output::print(&flags.output.list(&table, objects));
@@ -70,6 +80,8 @@ pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResu
 pub(in super::super) struct QueueReport {
     group: ShareGroupDescription,
     offsets: ShareOffsets,
+    /// The unfinished records, by the rules that the metrics and the console use.
+    backlog: GroupOverview,
     /// The numbers of held, waiting and retried records. Only Ottla's brokers report them.
     live: BTreeMap<TopicPartition, [u64; 3]>,
     settings: Vec<(Str, Str)>,
@@ -94,6 +106,16 @@ pub(in super::super) async fn report(
 ) -> CommandResult<QueueReport> {
     let name = group.group.clone();
     let offsets = admin.share_group_offsets(&name).await?;
+    let listing = GroupListing {
+        group: name.clone(),
+        protocol_type: "share".into(),
+        state: group.state.clone(),
+        kind: "share".into(),
+        coordinator: group.coordinator,
+    };
+    let mut survey = admin.survey_listed(vec![listing]).await?;
+    group::warn_of_gaps(&survey);
+    let backlog = survey.groups.pop().expect("a survey has each listed group");
     // The remaining details need further permissions. If they fail, print a warning and still show the group.
     let warn = |failure: Failure| output::eprint_line(&format!("warning: {}", failure.text()));
     let settings = super::own_settings(admin, &name).await.map_err(warn).unwrap_or_default();
@@ -103,7 +125,7 @@ pub(in super::super) async fn report(
         dead_letters = Some((topic, count));
     }
     let live = live_counts(admin, &name, &offsets).await.map_err(warn).unwrap_or_default();
-    Ok(QueueReport { group, offsets, live, settings, dead_letters })
+    Ok(QueueReport { group, offsets, backlog, live, settings, dead_letters })
 }
 
 async fn live_counts(
@@ -160,6 +182,11 @@ async fn count_dead_letters(admin: &Admin<OsEnv>, group: &str, topic: &Str) -> C
 }
 
 impl QueueReport {
+    fn row(&self, partition: &TopicPartition) -> Option<&PartitionLag> {
+        let rows = &self.backlog.partitions;
+        rows.binary_search_by(|row| row.partition.cmp(partition)).ok().map(|at| &rows[at])
+    }
+
     fn members_by_partition(&self) -> BTreeMap<&TopicPartition, usize> {
         let mut counts = BTreeMap::new();
         for partition in self.group.members.iter().flat_map(|member| &member.assignment) {
@@ -174,8 +201,13 @@ impl QueueReport {
             "share group {}, state {state}, coordinator {coordinator}, members {}, unfinished {}\n",
             escape_control(group),
             members.len(),
-            number(total_lag(&self.offsets)),
+            number(self.backlog.lag()),
         );
+        if self.backlog.lag() > Some(0) {
+            text +=
+                &format!("age of the oldest unfinished record: {}\n", age(self.backlog.lag_ms()));
+        }
+        text += &group::removed_text(&self.backlog);
         if let Some((topic, count)) = &self.dead_letters {
             text += &format!("dead letters in {}: {}\n", escape_control(topic), number(*count));
         }
@@ -195,7 +227,7 @@ impl QueueReport {
         let partitions = self.offsets.iter().map(|(one, offset)| {
             let members = counts.get(one).unwrap_or(&0).to_string();
             let start = number(offset.start);
-            let lag = number(offset.lag);
+            let lag = number(self.row(one).and_then(PartitionLag::unread));
             let [held, waiting, retried] =
                 [0, 1, 2].map(|at| number(self.live.get(one).map(|live| live[at])));
             vec![
@@ -233,7 +265,9 @@ impl QueueReport {
                 "topic": &*one.topic,
                 "partition": one.partition,
                 "start_offset": offset.start,
-                "unfinished": offset.lag,
+                "unfinished": self.row(one).and_then(PartitionLag::unread),
+                "oldest_seconds": seconds(self.row(one).and_then(|row| row.behind_ms)),
+                "removed_unread": self.row(one).and_then(PartitionLag::removed_unread),
                 "held": held,
                 "waiting": waiting,
                 "retried": retried,
@@ -259,7 +293,9 @@ impl QueueReport {
             "type": "share",
             "state": &*self.group.state,
             "coordinator": self.group.coordinator,
-            "unfinished": total_lag(&self.offsets),
+            "unfinished": self.backlog.lag(),
+            "oldest_seconds": seconds(self.backlog.lag_ms()),
+            "removed_unread": self.backlog.removed_unread(),
             "given_up": total_given_up(&self.offsets),
             "dead_letters": dead_letters.map(|(topic, count)| json!({ "topic": &**topic, "count": count })),
             "partitions": Value::from_iter(partitions),
@@ -269,9 +305,12 @@ impl QueueReport {
     }
 }
 
-/// `None` if no partition knows its lag.
-fn total_lag(offsets: &ShareOffsets) -> Option<i64> {
-    offsets.values().filter_map(|offset| offset.lag).reduce(i64::saturating_add)
+fn age(millis: Option<i64>) -> String {
+    number(millis.map(|millis| format!("{}s", millis / 1000)))
+}
+
+fn seconds(millis: Option<i64>) -> Option<f64> {
+    millis.map(|millis| millis as f64 / 1e3)
 }
 
 fn total_given_up(offsets: &ShareOffsets) -> Option<u64> {

@@ -1,0 +1,59 @@
+//! Finds the log start offsets that an offset commit needs, so that the coordinator can count the records that retention or
+//! DeleteRecords has removed before the group read them.
+//!
+//! The offsets must be read before the commit. Afterwards an application may delete what it has committed, as Kafka Streams does,
+//! and those records would be counted too. A leader that does not answer in time costs only the count, never the commit.
+
+use ottla_coordinator::{GroupShard, LogStartOffsets};
+use ottla_env::Env;
+use ottla_protocol::messages::OffsetCommitRequest;
+
+use crate::drivers::coordinator::LiveShard;
+use crate::node::Node;
+
+/// Without a replica on this node, a commit asks no leader if it follows the previous one within `QUICK_MS` and moves by at most
+/// `SMALL_STEP` offsets. So a consumer that commits each record pays for no further request.
+const QUICK_MS: i64 = 1_000;
+const SMALL_STEP: i64 = 1_000;
+
+/// `request` has only partitions that exist, and each topic has its name and its id.
+pub(super) async fn of_commit<E: Env>(
+    node: &Node<E>,
+    live: &LiveShard<E, GroupShard>,
+    request: &OffsetCommitRequest,
+) -> LogStartOffsets {
+    let image = node.metadata.image();
+    let now_ms = node.env.wall_ms();
+    let mut wanted = Vec::new();
+    let reading = live.read(|shard| {
+        let committed = shard.hard().offsets().committed();
+        for topic in &request.topics {
+            for partition in &topic.partitions {
+                let index = partition.partition_index;
+                let Some(previous) = committed.get(&request.group_id, &topic.name, index) else {
+                    continue;
+                };
+                let step = partition.committed_offset.saturating_sub(previous.offset);
+                let state = image.topics.partition(topic.topic_id, index);
+                let is_in_sync =
+                    state.is_some_and(|state| state.isr.contains(&node.identity.node_id));
+                let may_pass_removed = match node.partitions.partition(&topic.name, index) {
+                    // A follower adopts its leader's log start offset. But its own retention may have removed more, so the leader
+                    // decides.
+                    Some(replica) if is_in_sync => {
+                        replica.log.offsets().log_start_offset > previous.offset
+                    }
+                    _ => {
+                        step > SMALL_STEP
+                            || now_ms.saturating_sub(previous.commit_timestamp_ms) >= QUICK_MS
+                    }
+                };
+                if step > 0 && may_pass_removed {
+                    wanted.push((topic.topic_id, index));
+                }
+            }
+        }
+    });
+    reading.await;
+    node.coordinators.leader_offsets.log_starts(&image, wanted).await
+}

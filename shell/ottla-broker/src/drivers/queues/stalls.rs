@@ -1,0 +1,98 @@
+//! Finds the queues that have workers and stand still, for `ottla cluster health` and the metrics. It samples the queues
+//! periodically, so fetches and acknowledgements pay nothing for it.
+//!
+//! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use ottla_env::Env;
+use ottla_protocol::Str;
+use ottla_queue::StallClock;
+
+use super::QueueDriver;
+use super::leases::LINGER;
+
+/// A queue that has work and workers, and finishes nothing.
+#[derive(Debug, Clone)]
+pub(crate) struct QueueStall {
+    pub(crate) group: Str,
+    pub(crate) topic: Str,
+    pub(crate) partition: i32,
+    pub(crate) for_ms: i64,
+    /// The records that are due and unfinished.
+    pub(crate) jobs: i64,
+    /// False if workers have begun all of the jobs, or if the group still finishes jobs of other partitions on this node.
+    pub(crate) holds_up_jobs: bool,
+}
+
+/// The results of the last checks.
+#[derive(Default)]
+pub(super) struct KnownStalls {
+    led: Vec<QueueStall>,
+    unfetched: Vec<QueueStall>,
+}
+
+impl<E: Env> QueueDriver<E> {
+    /// Samples the loaded queues.
+    pub(crate) fn check_stalls(&self) {
+        let mut stalls = Vec::new();
+        let mut moving = BTreeSet::new();
+        for queue in self.all() {
+            let now_ms = queue.time().monotonic_ms;
+            let sampled = queue.step(|state| {
+                let work = state.machine.as_ref()?.work(state.upper);
+                let clock = state.stall_clock.get_or_insert(StallClock::new(now_ms, work));
+                let stall = clock.sample(now_ms, work, state.settings.rules.lock_ms);
+                Some((work, stall, clock.has_moved_lately(now_ms)))
+            });
+            let Some((work, stall, has_moved)) = sampled else { continue };
+            let group = &queue.key.group;
+            if has_moved {
+                moving.insert(group.clone());
+            }
+            if let Some(for_ms) = stall
+                && self.has_workers(group)
+            {
+                stalls.push(QueueStall {
+                    group: group.clone(),
+                    topic: queue.partition.topic().clone(),
+                    partition: queue.key.partition,
+                    for_ms,
+                    jobs: work.ready + work.begun,
+                    holds_up_jobs: work.ready > 0,
+                });
+            }
+        }
+        stalls.iter_mut().for_each(|stall| stall.holds_up_jobs &= !moving.contains(&stall.group));
+        self.stalls.lock().led = stalls;
+    }
+
+    /// Sets the stalls that this node has found as a group coordinator: those of queues that no leader has loaded.
+    pub(crate) fn set_unfetched(&self, stalls: Vec<QueueStall>) {
+        self.stalls.lock().unfetched = stalls;
+    }
+
+    pub(crate) fn stalls(&self) -> Vec<QueueStall> {
+        let KnownStalls { led, unfetched } = &*self.stalls.lock();
+        [led.as_slice(), unfetched].concat()
+    }
+
+    /// A worker over HTTP has no session. It counts for as long as the locks of its last call can last.
+    fn has_workers(&self, group: &Str) -> bool {
+        let table = self.table.lock();
+        table.sessions.has_group(group)
+            || table.leased.get(group).is_some_and(|until| self.env.now() + LINGER < *until)
+    }
+}
+
+impl fmt::Display for QueueStall {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { group, topic, partition, for_ms, jobs, .. } = self;
+        write!(
+            out,
+            "{topic}-{partition} of {group} (0 of {jobs} jobs finished in {} s)",
+            for_ms / 1000
+        )
+    }
+}

@@ -1,0 +1,182 @@
+//! Tests that stuck work is visible in surveys and in the health of a cluster with three nodes, also after restarts.
+
+use std::time::Duration;
+
+use ottla_client::admin::{GroupOverview, NewTopic};
+use ottla_client::{
+    Admin, ClientOptions, Producer, ProducerOptions, ProducerRecord, ShareAcquireMode,
+    ShareConsumer, ShareConsumerOptions, TopicPartition,
+};
+use ottla_env::Env;
+use ottla_env::sim::SimEnv;
+use ottla_protocol::Str;
+
+use crate::world::World;
+
+const GROUP: Str = Str::from_static("g");
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn write(world: &World, partition: i32, records: usize) {
+    let options = ClientOptions { client_id: "writer".to_owned(), ..ClientOptions::default() };
+    let producer = Producer::new(world.client_with(options), ProducerOptions::default()).unwrap();
+    for _ in 0..records {
+        let record = ProducerRecord { partition: Some(partition), ..ProducerRecord::new("t", "x") };
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+    producer.close().await;
+}
+
+async fn surveyed(admin: &Admin<SimEnv>) -> GroupOverview {
+    admin.survey_listed(admin.list_groups().await.unwrap()).await.unwrap().groups.remove(0)
+}
+
+async fn restart_all(world: &World) {
+    for id in 1..=3 {
+        world.kill(id);
+        world.restart(id).await;
+        world.env.sleep(MINUTE / 4).await;
+    }
+}
+
+fn worker(world: &World) -> ShareConsumer<SimEnv> {
+    let mut options = ShareConsumerOptions::new(GROUP);
+    options.acquire_mode = ShareAcquireMode::RecordLimit;
+    let mut consumer = ShareConsumer::new(world.client(), options);
+    consumer.subscribe(["t"]);
+    consumer
+}
+
+async fn finish(worker: &mut ShareConsumer<SimEnv>, jobs: usize) {
+    for _ in 0..jobs {
+        let job = worker.poll_up_to(1, MINUTE).await.unwrap().remove(0);
+        worker.accept(job);
+        worker.commit().await.into_iter().for_each(|outcome| outcome.result.unwrap());
+    }
+}
+
+/// The places of the problems that contain `words`.
+async fn named(admin: &Admin<SimEnv>, words: &str) -> Vec<String> {
+    let mut problems = admin.cluster_status().await.unwrap().problems();
+    problems.retain(|one| one.problem.contains(words));
+    let places = problems.into_iter().flat_map(|one| one.places);
+    places.map(|place| place[2..].split(" (").next().unwrap().to_owned()).collect()
+}
+
+/// With one replica, the coordinator has no replica of two of the partitions. With three it follows them.
+#[test]
+fn removed_records_stay_counted_after_the_group_has_passed_them() {
+    for replicas in [1, 3] {
+        World::run(1, 3, async |world| {
+            let admin = Admin::new(world.client());
+            let topic = NewTopic {
+                partitions: Some(3),
+                replication_factor: Some(replicas),
+                ..NewTopic::new("t")
+            };
+            admin.create_topic(&topic, false).await.unwrap();
+            let partitions = [0, 1, 2].map(|index| TopicPartition::new("t", index));
+            let commit = async |offset: i64| {
+                world.env.sleep(Duration::from_secs(2)).await;
+                admin
+                    .set_group_offsets(&GROUP, &partitions.clone().map(|one| (one, offset)).into())
+                    .await
+                    .unwrap();
+            };
+            let delete = async |offset: i64| {
+                for partition in &partitions {
+                    admin.delete_records(partition, offset).await.unwrap();
+                }
+            };
+            for index in 0..3 {
+                write(world, index, 10).await;
+            }
+            commit(0).await;
+            commit(2).await;
+            delete(2).await;
+            assert_eq!(surveyed(&admin).await.removed_unread(), Some(0));
+            delete(7).await;
+            assert_eq!(surveyed(&admin).await.removed_unread(), Some(15));
+            commit(8).await;
+            commit(10).await;
+            restart_all(world).await;
+            let described = admin.describe_group(&GROUP).await.unwrap();
+            let described = admin.survey_described(&[described]).await.unwrap().groups.remove(0);
+            for group in [surveyed(&admin).await, described] {
+                assert_eq!((group.lag(), group.removed_unread()), (Some(0), Some(15)));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_queue_without_workers_has_its_backlog_its_oldest_job_and_its_removed_jobs() {
+    World::run(2, 3, async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        let partition = TopicPartition::new("t", 0);
+        let figures = async || {
+            let group = surveyed(&admin).await;
+            (group.lag(), group.lag_ms().map(|ms| ms / 600_000), group.removed_unread())
+        };
+        let work = async |jobs| {
+            let mut worker = worker(world);
+            finish(&mut worker, jobs).await;
+            worker.close().await;
+        };
+        // Records that are gone before the group exists were never its jobs.
+        write(world, 0, 4).await;
+        admin.delete_records(&partition, 3).await.unwrap();
+        admin.start_share_group(&GROUP, &"t".into(), 1).await.unwrap();
+        world.env.sleep(10 * MINUTE).await;
+        write(world, 0, 9).await;
+        assert_eq!(figures().await, (Some(10), Some(1), Some(0)));
+        work(1).await;
+        assert_eq!(figures().await, (Some(9), Some(0), Some(0)));
+        admin.delete_records(&partition, 8).await.unwrap();
+        assert_eq!(figures().await, (Some(5), Some(0), Some(4)));
+        work(2).await;
+        restart_all(world).await;
+        work(1).await;
+        assert_eq!(figures().await, (Some(2), Some(0), Some(4)));
+    });
+}
+
+#[test]
+fn health_names_a_queue_whose_worker_hangs_until_it_goes_on() {
+    World::run(3, 3, async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        admin.start_share_group(&GROUP, &"t".into(), 1).await.unwrap();
+        write(world, 0, 5).await;
+        let after = async |time| {
+            world.env.sleep(time).await;
+            named(&admin, "stand still").await
+        };
+        assert_eq!(after(2 * MINUTE).await, [""; 0]);
+        let mut worker = worker(world);
+        finish(&mut worker, 1).await;
+        assert_eq!(after(MINUTE / 2).await, [""; 0]);
+        assert_eq!(after(MINUTE).await, ["t-0 of g"]);
+        restart_all(world).await;
+        assert_eq!(after(2 * MINUTE).await, ["t-0 of g"]);
+        finish(&mut worker, 1).await;
+        assert_eq!(after(MINUTE / 4).await, [""; 0]);
+    });
+}
+
+#[test]
+fn health_names_a_client_with_a_producer_for_each_record_until_it_stops() {
+    World::run_with(4, 1, &[("ottla.memory.budget", "200000")], async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        write(world, 0, 200).await;
+        assert_eq!(named(&admin, "new producers").await, [""; 0]);
+        for _ in 0..120 {
+            write(world, 0, 1).await;
+        }
+        let client = format!("client writer of user ANONYMOUS on {}", world.env.ip());
+        assert_eq!(named(&admin, "new producers").await, [client]);
+        world.env.sleep(4 * MINUTE).await;
+        assert_eq!(named(&admin, "new producers").await, [""; 0]);
+    });
+}
