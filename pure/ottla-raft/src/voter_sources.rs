@@ -63,6 +63,10 @@ pub fn of_batch(
     for record in records(header, batch, BATCH_BYTES_MAX)? {
         let record = record?;
         if let ControlRecord::KRaftVoters(voters) = ControlRecord::parse(&record)? {
+            // The history of voter sets relies on the order of these offsets, and only those of the batches are checked.
+            if !(header.base_offset..=header.last_offset()).contains(&record.offset) {
+                return Err(BatchError::InvalidRecord("its offset is outside its batch"));
+            }
             found = Some((record.offset, of_record(&voters)));
         }
     }
@@ -120,4 +124,20 @@ pub fn record_of(set: &VoterSet) -> VotersRecord {
         }
     });
     VotersRecord { voters: voters.collect(), ..VotersRecord::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::records::{BatchOptions, control};
+
+    use super::*;
+
+    #[test]
+    fn a_voter_set_with_an_offset_outside_its_batch_is_an_error() {
+        let sets = [(); 2].map(|()| ControlRecord::KRaftVoters(VotersRecord::default()));
+        let batch = control::batch(BatchOptions::default(), 0, &sets).unwrap();
+        let header = BatchHeader::parse(&batch).unwrap();
+        assert_eq!(of_batch(&header, &batch).unwrap().map(|(offset, _)| offset), Some(1));
+        assert!(of_batch(&BatchHeader { last_offset_delta: 0, ..header }, &batch).is_err());
+    }
 }

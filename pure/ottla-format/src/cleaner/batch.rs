@@ -88,7 +88,8 @@ impl CleaningRules {
             let records: Result<Vec<_>, _> =
                 RecordRefs::new(header, &batch[BATCH_HEADER_SIZE..]).collect();
             let horizon_ms = Some(self.new_horizon_ms());
-            CleanedBatch::Rewritten(rebuild(header, &records.map_err(as_text)?, horizon_ms))
+            let rebuilt = records.and_then(|records| rebuild(header, &records, horizon_ms));
+            CleanedBatch::Rewritten(rebuilt.map_err(as_text)?)
         };
         Ok((cleaned, fate.indexed))
     }
@@ -123,7 +124,7 @@ impl CleaningRules {
             return Ok(CleanedBatch::Unchanged);
         }
         let horizon_ms = if needs_horizon { Some(self.new_horizon_ms()) } else { horizon_ms };
-        Ok(CleanedBatch::Rewritten(rebuild(header, &kept, horizon_ms)))
+        Ok(CleanedBatch::Rewritten(rebuild(header, &kept, horizon_ms)?))
     }
 
     fn keeps(&self, record: &RecordRef<'_>, keeps_tombstones: bool) -> bool {
@@ -157,7 +158,13 @@ impl CleaningRules {
 }
 
 /// Rebuilds the batch with only `records`. Offsets, producer fields and codec stay the same.
-fn rebuild(header: &BatchHeader, records: &[RecordRef<'_>], horizon_ms: Option<i64>) -> Bytes {
+///
+/// Fails if the records' offsets are out of order. Nothing has checked them if the batch came from a leader or from Kafka's files.
+fn rebuild(
+    header: &BatchHeader,
+    records: &[RecordRef<'_>],
+    horizon_ms: Option<i64>,
+) -> Result<Bytes, BatchError> {
     let mut builder = BatchBuilder::new(BatchOptions {
         base_offset: header.base_offset,
         leader_epoch: header.partition_leader_epoch,
@@ -173,13 +180,16 @@ fn rebuild(header: &BatchHeader, records: &[RecordRef<'_>], horizon_ms: Option<i
         delete_horizon_ms: horizon_ms,
     });
     for record in records {
+        if record.offset <= builder.last_offset() || record.offset > header.last_offset() {
+            return Err(BatchError::InvalidRecord("its offset is out of order"));
+        }
         let headers: Vec<_> = record.headers().collect();
         let timestamp = record.timestamp;
         let headers = headers.into_iter();
         builder.push_at(record.offset, timestamp, record.key, record.value, headers);
     }
     builder.keep_last_offset(header.last_offset());
-    builder.build()
+    Ok(builder.build())
 }
 
 #[cfg(test)]

@@ -116,9 +116,10 @@ impl Leader {
         out: &mut Vec<LeaderAction>,
     ) {
         let members: SmallVec<[IsrMember; 5]> = ids.iter().map(|id| self.member(*id)).collect();
+        // The committed ISR comes from the controller. If it lacks the leader, the controller rejects the proposal.
         assert!(
-            members.iter().any(|member| member.id == self.node_id),
-            "the leader is in the proposed ISR"
+            ids.contains(&self.node_id) || !self.isr.committed.contains(&self.node_id),
+            "a leader never proposes to remove itself from the ISR"
         );
         self.isr.pending = Some(PendingIsr { members: members.clone(), retry_at_ms: None });
         out.push(LeaderAction::AlterPartition(Proposal {

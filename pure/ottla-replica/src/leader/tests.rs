@@ -64,6 +64,13 @@ fn a_single_replica_commits_its_durable_records() {
 }
 
 #[test]
+fn an_isr_from_the_controller_that_lacks_the_leader_fails_no_assertion() {
+    let (mut leader, _) = leader(&[1, 2, 3], &[2, 3], 1);
+    step(&mut leader, 2 * LAG_MS, fetch(2, 10, 10));
+    assert_eq!(step(&mut leader, 2 * LAG_MS, LeaderEvent::Tick), [proposal(&[(2, 22)])]);
+}
+
+#[test]
 fn a_new_leader_commits_nothing_before_the_whole_isr_has_fetched() {
     let (mut leader, at_once) = leader(&[1, 2, 3], &[1, 2, 3], 2);
     assert_eq!(at_once, []);

@@ -56,6 +56,23 @@ fn rewritten(cleaned: CleanedBatch) -> (BatchHeader, Bytes) {
     (BatchHeader::parse(&batch).unwrap(), batch)
 }
 
+/// A follower stores such a batch unread, and so does a node that adopts Kafka's files.
+#[test]
+fn records_whose_offsets_are_out_of_order_are_an_error() {
+    let record = |offset, key| batch(options(), &[(offset, Some(key), Some("1"))]);
+    for offsets in [[100, 102, 101], [100, 101, 101], [100, 101, 103]] {
+        let parts = [record(offsets[0], "a"), record(offsets[1], "b"), record(offsets[2], "c")];
+        let first = BatchHeader::parse(&parts[0]).unwrap();
+        let header = BatchHeader { records_count: 3, last_offset_delta: 2, ..first };
+        let mut bytes = header.to_bytes().to_vec();
+        let header_bytes = bytes.len();
+        parts.iter().for_each(|part| bytes.extend(&part[header_bytes..]));
+        let mut transactions = TransactionTrack::new(Vec::new());
+        let cleaned = rules(&[("a", 200)]).clean(&header, &bytes.into(), &mut transactions);
+        assert!(cleaned.is_err_and(|why| why.contains("out of order")), "{offsets:?}");
+    }
+}
+
 /// Goal: a batch that loses records keeps its offsets, sequence, epoch, codec and headers.
 #[test]
 fn a_shorter_batch_keeps_its_place() {
