@@ -16,7 +16,7 @@ use crate::object::TierObject;
 /// each query takes the log, and returns only objects that match it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TierCatalogue {
-    /// Sorted by name, which sorts them by end offset.
+    /// Sorted by end offset, then by leader epoch and first offset.
     pub(crate) objects: Vec<TierObject>,
     /// The log start offsets that leaders have written to the bucket, as marker objects, before they deleted objects.
     pub(crate) starts: BTreeSet<i64>,
@@ -36,6 +36,8 @@ impl TierCatalogue {
             self.objects.extend(TierObject::parse(name).filter(is_new));
             self.starts.extend(TierObject::parse_start(name));
         }
+        // Do not rely on the order of the listing. With a live object among the expired ones, retention would delete it.
+        self.objects.sort_by_key(|one| (one.offsets.end, one.epoch, one.offsets.start));
         self.first_offsets.clear();
         for object in &self.objects {
             let first = self.first_offsets.entry(object.generation).or_insert(i64::MAX);
@@ -82,7 +84,10 @@ impl TierCatalogue {
     /// The object of this log that contains `offset`. If several do, the one that ends first is returned.
     pub fn holding(&self, log: &TieredLog, offset: i64) -> Option<&TierObject> {
         let mut later = self.objects[self.first_ending_after(offset)..].iter();
-        later.find(|one| one.offsets.start <= offset && self.counts(log, one))
+        let found = later.find(|one| one.offsets.start <= offset && self.counts(log, one))?;
+        // Callers continue at the object's end, so they would otherwise loop forever.
+        assert!(offset < found.offsets.end, "the catalogue is sorted by end offset");
+        Some(found)
     }
 
     /// The consecutive objects of this log, from the one that contains `offset` up to the first offset that no object has.

@@ -96,7 +96,8 @@ impl TierTrust {
 }
 
 impl IssuedClaims {
-    fn has(&self, claim: &TierClaim) -> bool {
+    /// Whether this node has issued the claim.
+    pub fn has(&self, claim: &TierClaim) -> bool {
         self.sequences
             .iter()
             .any(|(process, last)| *process == claim.process && claim.sequence <= *last)

@@ -40,6 +40,20 @@ pub struct TieredLog {
 }
 
 impl TieredLog {
+    /// # Panics
+    /// If the offsets are not in order.
+    pub fn assert_ordered(&self) {
+        let chain = [
+            self.log_start_offset,
+            self.whole_start,
+            self.local_log_start,
+            self.last_stable,
+            self.high_watermark,
+            self.log_end,
+        ];
+        assert!(chain.is_sorted(), "the offsets of a tiered log are in order: {chain:?}");
+    }
+
     /// Whether the object has this log's records. After an unclean election, the bucket may also have objects from the diverged log
     /// of an earlier leader (KAFKA-15241).
     pub fn owns(&self, object: &TierObject) -> bool {

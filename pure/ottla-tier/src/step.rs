@@ -62,6 +62,10 @@ pub struct TierUpload {
 impl TierCatalogue {
     /// The replica's next step, or `None` if it is idle. Steps that free disk space come first.
     pub fn next_step(&self, log: &TieredLog, turn: TierPermissions) -> Option<TierStep> {
+        self.choose_step(log, turn).inspect(|step| self.assert_allowed(log, turn, step))
+    }
+
+    fn choose_step(&self, log: &TieredLog, turn: TierPermissions) -> Option<TierStep> {
         let tier = &log.config.tier;
         if !log.is_attached {
             return tier.is_on.then_some(TierStep::Attach);
@@ -92,6 +96,69 @@ impl TierCatalogue {
                 let due = due.filter(|due| turn.may_upload_small || !is_small_upload(log, due));
                 if self.trust.owns_bucket { due.map(TierStep::Upload) } else { None }
             })
+    }
+
+    /// Asserts the crate's invariants for a step that was chosen from this catalogue and this snapshot of the log.
+    pub(crate) fn assert_allowed(&self, log: &TieredLog, turn: TierPermissions, step: &TierStep) {
+        let leads = turn.leads_in.is_some() && turn.is_listed;
+        let may_write = leads && self.trust.owns_bucket;
+        let is_given_up = log.config.tier.is_given_up();
+        match step {
+            // An eviction is decided again after its listing; see `evicted`.
+            TierStep::Attach | TierStep::List | TierStep::Evict => {}
+            TierStep::Leave => assert!(is_given_up, "only the operator gives up tiered records"),
+            TierStep::Expire(offset, _) => {
+                assert!(leads, "only a leader with a listing expires records");
+                assert!(
+                    log.log_start_offset < *offset && *offset <= log.whole_start,
+                    "expiry removes tiered records, and no local ones"
+                );
+            }
+            TierStep::Delete { start, names } => {
+                assert!(may_write, "only a leader that owns the bucket deletes objects");
+                let marked = start.or(self.starts.last().copied()).unwrap_or(0);
+                for object in names.iter().filter_map(|name| TierObject::parse(name)) {
+                    assert!(
+                        is_given_up || object.offsets.end <= log.log_start_offset.min(marked),
+                        "a deleted object lies below the log start offset and a start marker"
+                    );
+                }
+            }
+            TierStep::Upload(upload) => {
+                let Range { start, end } = upload.offsets;
+                assert!(may_write, "only a leader that owns the bucket uploads");
+                assert!(
+                    log.whole_start <= start && start < end && end <= log.last_stable,
+                    "an upload has local records below the last stable offset"
+                );
+                assert!(is_whole(log, upload), "an upload has no damaged or awaited record");
+            }
+        }
+    }
+
+    /// The objects with the local records that may be deleted, from the first such record up to [`TierCatalogue::evictable`].
+    pub fn evicted(&self, log: &TieredLog) -> Vec<&TierObject> {
+        let Some(last) = self.evictable(log) else { return Vec::new() };
+        let chain = self.chain(log, log.whole_start);
+        let objects: Vec<_> = chain.take_while(|one| one.offsets.end <= last.offsets.end).collect();
+        self.assert_evictable(log, &objects);
+        objects
+    }
+
+    pub(crate) fn assert_evictable(&self, log: &TieredLog, objects: &[&TierObject]) {
+        assert!(self.trust.owns_bucket, "only a node that owns the bucket evicts records");
+        let mut end = log.whole_start;
+        for object in objects {
+            assert!(
+                object.offsets.contains(&end) && log.owns(object),
+                "consecutive objects of this log have all evicted records"
+            );
+            end = object.offsets.end;
+            assert!(
+                end <= log.high_watermark.min(log.flushed_end),
+                "evicted records are committed and flushed"
+            );
+        }
     }
 
     /// The object up to whose end the local records may be deleted.
@@ -172,7 +239,7 @@ impl TierCatalogue {
             .filter(|one| one.offsets.end <= log.whole_start)
             .chain(local)
             .map(|one| one.bytes)
-            .sum()
+            .fold(0, u64::saturating_add)
     }
 
     /// The new log start offset if an earlier leader has deleted objects without this replica's knowledge: the end of the last hole
@@ -199,7 +266,7 @@ impl TierCatalogue {
         let mut excess = u64::try_from(config.retention_bytes).map_or(0, |limit| {
             let local = log.segments.iter().filter(|one| one.base_offset >= log.local_log_start);
             let sizes = local.map(|one| one.size).chain(sized().map(|(_, bytes)| bytes));
-            sizes.sum::<u64>().saturating_sub(limit)
+            sizes.fold(0, u64::saturating_add).saturating_sub(limit)
         });
         let mut start = None;
         for (object, bytes) in sized() {

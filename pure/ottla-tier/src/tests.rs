@@ -10,6 +10,9 @@ use ottla_format::index::AbortedTransaction;
 use ottla_format::producers::Producers;
 use ottla_format::retention::{Breach, SegmentFacts};
 
+mod invariants;
+mod released;
+
 use crate::{
     TierCatalogue, TierChunk, TierIndex, TierObject, TierObjectBuilder, TierPermissions, TierStep,
     TieredLog,

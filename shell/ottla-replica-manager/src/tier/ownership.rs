@@ -81,7 +81,10 @@ impl<E: Env> TierOwnership<E> {
     }
 
     pub(crate) fn trust(&self) -> TierTrust {
-        self.verdict.lock().trust.clone()
+        let verdict = self.verdict.lock();
+        let is_both = verdict.trust.owns_bucket && verdict.refusal.is_some();
+        assert!(!is_both, "a refused node does not own the bucket");
+        verdict.trust.clone()
     }
 
     pub(crate) fn is_refused(&self) -> bool {
@@ -157,6 +160,8 @@ impl<E: Env> NodeTier<E> {
         }
         records.issued = Some(issued);
         let path = |claim: &TierClaim| format!("{}/{claim}", self.claims_folder());
+        let is_recorded = records.issued.as_ref().is_some_and(|issued| issued.has(&claim));
+        assert!(is_recorded, "a claim is on the disk before it is in the bucket");
         self.bucket.put(&path(&claim), Bytes::new()).await?;
         self.check_claims(records).await?;
         let is_needless = |other: &&TierClaim| match ownership.is_refused() {

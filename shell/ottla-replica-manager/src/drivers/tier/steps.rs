@@ -117,10 +117,7 @@ impl<E: Env> TierDriver<E> {
         };
         let evicted: Vec<TierObject> = {
             let catalogue = &objects.known.lock().catalogue;
-            let Some(last) = catalogue.evictable(&facts) else { return Ok(false) };
-            let chain = catalogue.chain(&facts, facts.whole_start);
-            let due = chain.take_while(|one| one.offsets.end <= last.offsets.end);
-            due.take(EVICTIONS_MAX).cloned().collect()
+            catalogue.evicted(&facts).into_iter().take(EVICTIONS_MAX).cloned().collect()
         };
         for object in &evicted {
             match self.tier.agrees_with(log, &facts, object).await {
