@@ -41,6 +41,9 @@
 //!
 //! # Invariants
 //!
+//! The order of the offsets is asserted whenever a log reports them, and recovery asserts that no loss is silent. The compiler
+//! requires the reason of a removal. The others concern what a crash leaves on the disk, so the simulator and the crash tests check them.
+//!
 //! - **Offsets.** Log start offset <= local log start offset <= last stable offset <= high watermark <= log end offset. The first
 //!   two differ only with tiered storage ([`Offsets`]).
 //! - **The checkpoint and the WAL give the state.** Appends, truncations and deletions are WAL entries. A log stages them under its

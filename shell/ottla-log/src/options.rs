@@ -230,6 +230,17 @@ pub struct Offsets {
 }
 
 impl Offsets {
+    /// # Panics
+    /// If the five offsets are not in order.
+    #[inline]
+    pub(crate) fn assert_ordered(&self) {
+        let local_log_start = self.local_log_start_offset.get();
+        assert!(self.log_start_offset <= local_log_start, "log start <= local log start");
+        assert!(local_log_start <= self.last_stable, "local log start <= last stable offset");
+        assert!(self.last_stable <= self.high_watermark, "last stable offset <= high watermark");
+        assert!(self.high_watermark <= self.log_end, "high watermark <= log end");
+    }
+
     /// Whether readers need tiered storage for the first records.
     pub fn has_tiered(&self) -> bool {
         self.log_start_offset < self.local_log_start_offset.get()

@@ -100,6 +100,10 @@ impl Rejection {
 /// Limit for a decompressed batch during validation. It protects the node's memory, so topics cannot raise it.
 pub const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
+/// The highest offset that a log takes from a leader, or from which it assigns offsets. No real log comes near it, and adding the
+/// records of any request to it cannot overflow.
+pub(crate) const OFFSET_MAX: i64 = 1 << 62;
+
 /// Validates the records that a request has for one partition.
 ///
 /// # Errors
@@ -196,12 +200,8 @@ fn whole_batches(records: &Bytes, rules: &BatchRules<'_>) -> Result<BatchHeaders
         if !rules.origin.is_trusted() {
             header.verify_crc(bytes).map_err(|error| Rejection::of_batch(&error))?;
         }
-        if rules.origin == BatchOrigin::Replica
-            && found.last().is_some_and(|last| header.base_offset <= last.last_offset())
-        {
-            let message =
-                format!("offset {} is not above those of the previous batch", header.base_offset);
-            return Err(Rejection::new(ErrorCode::CorruptMessage, message));
+        if rules.origin == BatchOrigin::Replica {
+            check_fetched_offsets(&header, found.last())?;
         }
         at += bytes.len();
         found.push(header);
@@ -218,6 +218,21 @@ fn whole_batches(records: &Bytes, rules: &BatchRules<'_>) -> Result<BatchHeaders
         ));
     }
     Ok(found)
+}
+
+/// Checks the offsets of a batch from a leader. Its CRC does not cover the base offset.
+fn check_fetched_offsets(
+    header: &BatchHeader,
+    previous: Option<&BatchHeader>,
+) -> Result<(), Rejection> {
+    let fault = if header.base_offset < 0 || header.last_offset() > OFFSET_MAX {
+        "is outside the range of offsets"
+    } else if previous.is_some_and(|previous| header.base_offset <= previous.last_offset()) {
+        "is not above those of the previous batch"
+    } else {
+        return Ok(());
+    };
+    Err(Rejection::new(ErrorCode::CorruptMessage, format!("offset {} {fault}", header.base_offset)))
 }
 
 /// Checks a batch's size against `max.message.bytes`, as it was received or after a rewrite.

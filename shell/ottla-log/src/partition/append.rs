@@ -17,7 +17,7 @@ use crate::fault::{AppendError, LogError};
 use crate::options::{AppendOptions, Appended, DirIndex, FlushMode, RecordsBuffer};
 use crate::producers::{BatchMemory, EndMarker, Producers, SequenceCheck, end_marker};
 use crate::segment::is_out_of_reach;
-use crate::validate::{BatchOrigin, BatchRules, Depth, Validated, assign, validate};
+use crate::validate::{BatchOrigin, BatchRules, Depth, OFFSET_MAX, Validated, assign, validate};
 use crate::write::retained::RetainedRecords;
 use crate::write::tail::{BatchLocation, TailBytes};
 use crate::write::wal::{
@@ -336,6 +336,10 @@ fn first_offset(
     options: &AppendOptions,
 ) -> Result<i64, AppendError> {
     if options.origin != BatchOrigin::Replica {
+        if state.offsets.log_end > OFFSET_MAX {
+            let message = "the partition has used up its offsets; write to a new topic".to_owned();
+            return Err(refused(ErrorCode::OffsetOutOfRange, message));
+        }
         return Ok(state.offsets.log_end);
     }
     let first = validated.batches[0].base_offset;

@@ -152,19 +152,22 @@ impl LogState {
         }
     }
 
-    /// The offsets that callers see, with the last stable offset.
+    /// The offsets that callers see. The log start offset and the last stable offset are derived here and stored nowhere, so this
+    /// is where the order of all five is asserted.
     pub(crate) fn reported_offsets(&self) -> Offsets {
         let LogOffsets { local_log_start, high_watermark, durable_end, log_end, .. } = self.offsets;
         let unstable = self.derived.producers.first_unstable_offset().unwrap_or(i64::MAX);
         let last_stable = unstable.max(local_log_start).min(high_watermark);
-        Offsets {
+        let offsets = Offsets {
             log_start_offset: self.log_start_offset(),
             local_log_start_offset: crate::options::LocalLogStartOffset(local_log_start),
             last_stable,
             high_watermark,
             durable_end,
             log_end,
-        }
+        };
+        offsets.assert_ordered();
+        offsets
     }
 
     /// Adds a batch that is in the write-ahead log. Records enter the log through this function, and in a recovery also through
@@ -304,5 +307,39 @@ impl LogState {
         let expired = self.file_work.expired.take();
         self.file_work.removed.extend(expired);
         self.segments.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state_with(local_log_start: i64, high_watermark: i64, log_end: i64) -> LogState {
+        let mut state = LogState::new(Arc::default());
+        state.offsets =
+            LogOffsets { local_log_start, high_watermark, ..LogOffsets::empty_at(log_end) };
+        state
+    }
+
+    #[test]
+    #[should_panic(expected = "local log start <= last stable offset")]
+    fn a_start_above_the_high_watermark_is_never_reported() {
+        state_with(5, 4, 9).reported_offsets();
+    }
+
+    #[test]
+    #[should_panic(expected = "high watermark <= log end")]
+    fn a_high_watermark_above_the_end_is_never_reported() {
+        state_with(0, 10, 9).reported_offsets();
+    }
+
+    #[test]
+    fn a_stored_start_in_the_tier_cannot_break_the_order() {
+        let mut state = state_with(5, 7, 9);
+        state.tier_start = Some(i64::MAX);
+        assert_eq!(state.reported_offsets().log_start_offset, 5);
+        let mut state = state_with(-1, -1, -1);
+        Arc::make_mut(&mut state.config).tier.is_on = true;
+        assert_eq!(state.reported_offsets().log_start_offset, -1);
     }
 }

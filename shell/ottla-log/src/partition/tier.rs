@@ -31,7 +31,7 @@ impl<E: Env> PartitionLog<E> {
         let whole_start = LogGap::deleted_to(&gaps, offsets.local_log_start_offset.get())
             .max(offsets.log_start_offset);
         flaws.retain(|flaw| flaw.end > whole_start);
-        (!state.deleted).then(|| TieredLog {
+        let log = (!state.deleted).then(|| TieredLog {
             is_attached: state.tier_start.is_some(),
             was_untiered: state.was_untiered,
             log_start_offset: offsets.log_start_offset,
@@ -46,7 +46,8 @@ impl<E: Env> PartitionLog<E> {
             flaws,
             config: Arc::clone(&state.config),
             now_ms: self.volume.env.wall_ms(),
-        })
+        });
+        log.inspect(TieredLog::assert_ordered)
     }
 
     /// Requests a flush if `local.retention.ms` is shorter than the flush interval. Only records in segments can be uploaded.
@@ -98,13 +99,15 @@ impl<E: Env> PartitionLog<E> {
         check_moving(&state)?;
         let end = last.offsets.end;
         let is_proven = state.tier_start.is_some_and(|start| from <= whole_start.max(start))
-            && end <= state.offsets.high_watermark
+            && end <= state.offsets.high_watermark.min(state.offsets.flushed_end)
             && state.derived.epochs.epoch_for_offset(end - 1).unwrap_or(0) == last.epoch;
         if !is_proven {
             return Ok(());
         }
+        let tier_start = state.tier_start;
         let lsn = self.stage_removal(&mut state, RemovedPart::Local(end), RemovalReason::Tiered)?;
         let mut removed = state.raise_local_log_start(end);
+        assert!(Some(state.log_start_offset()) <= tier_start, "evicted records stay in the log");
         // As with retention, the active segment is removed too if all its records are covered.
         if end == state.offsets.flushed_end && !state.cleaning.is_busy() {
             removed.extend(state.segments.take_below(end));

@@ -26,6 +26,7 @@ use crate::producers::{RollbackFacts, end_marker};
 use crate::repair::damage::MarkedRange;
 use crate::repair::removal_log::RemovalReason;
 use crate::retention::{Bounds, Breach, RetentionPlan, SegmentFacts, plan};
+use crate::validate::OFFSET_MAX;
 use crate::write::checkpoint::{CopyState, SegmentRecord};
 use crate::write::wal::{EntryHead, EntryKind, EntryPayload, Urgency};
 
@@ -162,8 +163,9 @@ impl<E: Env> PartitionLog<E> {
     /// Removes all records. The next one gets `offset`. Returns the position that must become durable.
     ///
     /// # Errors
-    /// If the log may not be truncated in its role, or the directory is offline.
+    /// If no log can begin at the offset, the log may not be truncated in its role, or the directory is offline.
     pub fn restart_at(self: &Arc<Self>, offset: i64) -> Result<u64, LogError> {
+        check_restart(offset, offset)?;
         self.restart_in(None, offset, None)
     }
 
@@ -185,6 +187,7 @@ impl<E: Env> PartitionLog<E> {
         offset: i64,
         front: Option<TieredPrefix>,
     ) -> Result<u64, LogError> {
+        check_restart(front.as_ref().map_or(offset, |front| front.start), offset)?;
         // The leader has deleted or tiered the records below `offset`, so they need not be saved in a `-stray` folder. But after an
         // unclean election the leader may never have had them, so in that case all records are saved.
         let is_passed_over = self.state.lock().role.doubt == Some(LogDoubt::PassedOver);
@@ -301,6 +304,8 @@ impl<E: Env> PartitionLog<E> {
     /// the request.
     pub(super) fn delete_before(self: &Arc<Self>, local_log_start: i64) {
         let mut state = self.state.lock();
+        // The lock was released after the append, so a truncation may have come between.
+        let local_log_start = local_log_start.min(state.offsets.log_end);
         if let Err(error) =
             self.advance_log_start(&mut state, local_log_start, RemovalReason::LeaderLogStart)
         {
@@ -538,6 +543,16 @@ pub(super) fn check_exists(state: &LogState) -> Result<(), LogError> {
         return Err(LogError::Refused { code: ErrorCode::UnknownTopicOrPartition, message });
     }
     Ok(())
+}
+
+/// Rejects impossible start offsets for a restart. They come from a leader, and the next start could not load them.
+fn check_restart(log_start: i64, local_log_start: i64) -> Result<(), LogError> {
+    if [0, log_start, local_log_start, OFFSET_MAX].is_sorted() {
+        return Ok(());
+    }
+    Err(out_of_range(format!(
+        "no log can start at offset {log_start} with local records from offset {local_log_start}"
+    )))
 }
 
 /// Rejects changes while a cleaned segment is still a `.swap` file. The flusher renames it at once, unless the disk returns an

@@ -188,6 +188,7 @@ fn find<F>(
         match HeaderWalk::short(source, jump).next_batch()? {
             Some((_, header))
                 if header.last_offset() == hints.jump.offset
+                    && header.last_offset() < upper
                     && header.base_offset >= next_offset =>
             {
                 (end, next_offset) = (jump, header.base_offset);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_env::os::OsEnv;
 use ottla_log::{
     AppendError, AppendOptions, BatchOrigin, DataDir, LogError, MovedOffset, Offsets, PartitionLog,
-    ProgressListener, ReadOptions, TopicIdPartition,
+    ProgressListener, ReadOptions, TieredPrefix, TopicIdPartition,
 };
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
@@ -376,5 +376,39 @@ fn a_truncation_tolerates_damage() {
             assert_eq!(state.last_sequence(), 44);
             dir.close().await;
         }
+    });
+}
+
+/// Goal: no offset that a leader sends fails an assertion, or leaves a log that the next start cannot load.
+#[test]
+fn a_follower_rejects_impossible_offsets_of_its_leader() {
+    scenario("impossible", async |env, path| {
+        let dir = open(&env, &path);
+        let log = partition(&dir);
+        log.follow(1);
+        for base_offset in [-1, i64::MIN, i64::MAX, i64::MAX, i64::MAX - 1] {
+            let mut fetched = batch(&[b"a", b"b"], 5).to_vec();
+            fetched[..8].copy_from_slice(&base_offset.to_be_bytes());
+            let appended = log.append(fetched.into(), &replica(1));
+            assert_eq!(code(appended), Some(ErrorCode::CorruptMessage), "{base_offset}");
+        }
+        for (start, offset) in [(None, -1), (None, i64::MAX), (Some(-1), 5), (Some(6), 5)] {
+            let front = start.map(|start| TieredPrefix { start, ..TieredPrefix::default() });
+            let restarted = log.restart_after_tier(1, offset, front);
+            assert!(
+                matches!(
+                    restarted,
+                    Err(LogError::Refused { code: ErrorCode::OffsetOutOfRange, .. })
+                ),
+                "{start:?}, {offset}: {restarted:?}"
+            );
+        }
+        assert_eq!(log.offsets(), Offsets::default());
+
+        log.restart_following(1, 1 << 62).unwrap();
+        log.lead(2).unwrap();
+        let append = || code(log.append(batch(&[b"a"], 5), &AppendOptions::client(2, 5)));
+        assert_eq!([append(), append()], [None, Some(ErrorCode::OffsetOutOfRange)]);
+        dir.close().await;
     });
 }

@@ -55,7 +55,7 @@ impl LogOffsets {
     /// # Panics
     /// If the offsets contradict each other.
     pub(crate) fn check(&self) {
-        assert!(self.local_log_start <= self.high_watermark, "log start <= high watermark");
+        assert!(self.local_log_start <= self.high_watermark, "local log start <= high watermark");
         assert!(self.high_watermark <= self.log_end, "high watermark <= log end");
         assert!(self.flushed_end <= self.log_end, "flushed end <= log end");
         assert!(self.durable_end <= self.log_end, "durable end <= log end");

@@ -43,7 +43,8 @@ impl LogState {
     pub(crate) fn log_start_offset(&self) -> i64 {
         match self.tier_start {
             Some(start) => start.min(self.offsets.local_log_start),
-            None if self.is_tiered() => 0,
+            // The write-ahead log of release 0.5.0 or older may have a restart at a negative offset, if a leader asked for one.
+            None if self.is_tiered() => self.offsets.local_log_start.min(0),
             None => self.offsets.local_log_start,
         }
     }
