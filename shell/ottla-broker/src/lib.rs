@@ -25,12 +25,14 @@
 //!
 //! # The invariants of a node
 //!
-//! - A metadata image is published only after this node has applied it. So a handler that finds a setting or a replica in the
-//!   image can rely on the setting being in force, and on the replica being open unless its disk is offline.
-//! - A broker takes no role and removes no record before the image contains the registration of this very process. An older
-//!   image may predate the logs on the disk, and acting on it could delete the only copy of their records.
+//! The simulator checks the invariants here and below. Those with the note "asserted" also end a node that breaks them.
+//!
+//! - A metadata image is published only after this node has applied it (asserted). So a handler that finds a setting or a replica in
+//!   the image can rely on the setting being in force, and on the replica being open unless its disk is offline.
+//! - A broker takes no role and removes no record before the image contains the registration of this very process
+//!   (asserted). An older image may predate the logs on the disk, and acting on it could delete the only copy of their records.
 //! - A failed node acknowledges nothing, because its state in memory may no longer match its disks.
-//! - A connection answers its requests in order. Only Produce requests overlap: each is appended at once, and answered later.
+//! - A connection answers its requests in order (asserted). Only Produce requests overlap: each is appended at once, and answered later.
 //! - The controller and the coordinators reply only when the records on which the reply depends are committed. Otherwise the
 //!   next leader could lack a change that a client believes to be stored.
 //!
@@ -55,16 +57,16 @@
 //!
 //! # The invariants of a hosted partition
 //!
-//! - log start offset ≤ local log start offset ≤ log end offset, and last stable offset ≤ high watermark ≤ log end offset.
-//!   Consumers get no record at or above the high watermark.
-//! - Role and leader epoch change together, under a lock that is held while the log is told of the change. Every append names
-//!   its epoch, so an append that began under one leadership cannot succeed under the next.
-//! - A wait for a commit belongs to one leader epoch, and fails when that epoch ends. The next leader may put another record
-//!   at the same offset, so a high watermark that passes it later proves nothing.
-//! - A follower fetches only from the durable end of its log, and never from beyond a gap that is still to be filled. The leader
-//!   takes the fetch offset as proof that the follower has every earlier record.
-//! - A log is deleted only if committed metadata proves that it is no longer needed. In doubt it is *set aside*: moved to a
-//!   `-stray` folder (ADR 25).
+//! - log start offset ≤ local log start offset ≤ last stable offset ≤ high watermark ≤ log end offset. Consumers get no record
+//!   at or above the high watermark. Both are asserted.
+//! - Role and leader epoch change together (asserted), under a lock that is held while the log is told of the change. Every
+//!   append names its epoch, so an append that began under one leadership cannot succeed under the next.
+//! - A wait for a commit belongs to one leader epoch, and fails when that epoch ends (asserted). The next leader may put another
+//!   record at the same offset, so a high watermark that passes it later proves nothing.
+//! - A follower fetches only from the durable end of its log, and never from beyond a gap that is still to be filled
+//!   (asserted). The leader takes the fetch offset as proof that the follower has every earlier record.
+//! - A log is deleted only if committed metadata proves that it is no longer needed (asserted). In doubt it is *set aside*: moved
+//!   to a `-stray` folder (ADR 25).
 //! - No empty log is created for a replica that may be on a missing disk, because it could be elected and make the other
 //!   replicas truncate their records (ADR 30).
 

@@ -242,6 +242,12 @@ impl<E: Env> MetadataDriver<E> {
     }
 
     fn publish(&self, loader: &Loader, image: Arc<MetadataImage>) {
+        // The first image has only settings to apply, because this process registers after it.
+        let is_first = !self.progress.borrow().is_loaded;
+        assert!(
+            is_first || self.replica.has_applied(&image),
+            "an image is published only after this node has applied it"
+        );
         let applied = loader.machine.next_offset();
         self.has_quotas.store(!image.quotas.is_empty(), Ordering::Relaxed);
         self.replica.note_quorum(image.is_quorum_shut_down(&self.raft.voters()));

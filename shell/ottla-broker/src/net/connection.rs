@@ -290,6 +290,7 @@ impl<E: Env> ClientConnection<E> {
                 {
                     throttle.stamp(row.key, context.version, first);
                 }
+                assert!(self.unacknowledged.is_empty(), "requests are answered in order");
                 socket.outgoing.push_parts(answer.parts, answer.length);
                 self.active_at = self.node.env.now();
                 return Ok(());
@@ -321,6 +322,7 @@ impl<E: Env> ClientConnection<E> {
         if let (Some(throttle), Some(first)) = (throttle, answer.chunks.first_mut()) {
             throttle.stamp(row.key, self.context.version, first);
         }
+        assert!(self.unacknowledged.is_empty(), "requests are answered in order");
         self.socket.outgoing.push(answer.chunks, answer.length);
         self.active_at = self.node.env.now();
         Ok(())

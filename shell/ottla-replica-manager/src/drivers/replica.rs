@@ -7,7 +7,7 @@
 //! To *set aside* a log is to move it to a `-stray` folder instead of deleting it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use ottla_env::Env;
 use ottla_log::{DataDirs, LogError};
@@ -39,7 +39,10 @@ pub struct ReplicaDriver<E: Env> {
     node: NodeIdentity,
     security: Arc<dyn HostSecurity<E>>,
     fetchers: Arc<Fetchers<E>>,
+    /// Whether an image has had the registration of this process.
     has_roles: AtomicBool,
+    /// The end offset of the last image that was applied.
+    applied_end: AtomicI64,
     proofs: Mutex<RemovalProofs>,
     /// Dynamic keys of brokers whose values are invalid on this node.
     invalid_keys: Mutex<Vec<String>>,
@@ -52,6 +55,7 @@ impl<E: Env> ReplicaDriver<E> {
         let fetchers = Fetchers::new(handles, Arc::clone(&registry));
         Arc::new(Self {
             has_roles: AtomicBool::new(false),
+            applied_end: AtomicI64::new(-1),
             proofs: Mutex::new(RemovalProofs::new(node.node_id)),
             invalid_keys: Mutex::default(),
             env,
@@ -135,6 +139,28 @@ impl<E: Env> ReplicaDriver<E> {
 
     /// Applies a batch of records. `image` includes them.
     pub async fn apply(
+        &self,
+        image: &Arc<MetadataImage>,
+        records: &[MetadataRecord],
+    ) -> Result<(), LogError> {
+        self.apply_records(image, records).await?;
+        self.applied_end.store(image.next_offset, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Whether `image` is the last one that [`ReplicaDriver::apply`] has completed.
+    pub fn has_applied(&self, image: &MetadataImage) -> bool {
+        self.applied_end.load(Ordering::SeqCst) == image.next_offset
+    }
+
+    fn assert_registered(&self) {
+        assert!(
+            self.has_roles.load(Ordering::SeqCst),
+            "a broker takes no role and removes no log before the image has its registration"
+        );
+    }
+
+    async fn apply_records(
         &self,
         image: &Arc<MetadataImage>,
         records: &[MetadataRecord],

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 /// The epoch while this node is not the leader. Every new wait then fails at once.
-const NO_EPOCH: i32 = -1;
+pub(super) const NO_EPOCH: i32 = -1;
 
 /// What a commit waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -187,6 +187,11 @@ impl CommitWaits {
         for wait in self.waiting.lock().waits.iter().flat_map(|waits| &waits.queue) {
             wait.ticket.slowest.store(delay.pack(), Ordering::Relaxed);
         }
+    }
+
+    /// The leader epoch to which all waits belong.
+    pub(super) fn epoch(&self) -> i32 {
+        self.waiting.lock().epoch
     }
 
     /// Starts a leader epoch. All waits of the previous one fail.

@@ -98,10 +98,15 @@ pub(crate) enum LogChange {
 impl<E: Env> HostedPartition<E> {
     /// The position to fetch from. `None` if this node does not follow, or has to wait before the next fetch.
     pub(crate) fn fetch_point(&self, now_ms: i64) -> Option<FetchPoint> {
-        match &*self.replica.role.lock() {
-            ReplicaRole::Follower(follower) => follower.fetch_point(now_ms, &self.bounds()),
-            _ => None,
-        }
+        let role = self.replica.role.lock();
+        let ReplicaRole::Follower(follower) = &*role else { return None };
+        let bounds = self.bounds();
+        let point = follower.fetch_point(now_ms, &bounds)?;
+        assert!(
+            point.offset == bounds.durable_end && point.offset == bounds.log_end,
+            "a follower fetches from the durable end of its log, or from its first awaited gap"
+        );
+        Some(point)
     }
 
     /// The gaps of this replica, as it reports them to its leader.

@@ -256,8 +256,8 @@ impl<E: Env> HostedPartition<E> {
         let replica = &*self.replica;
         let node_wide = &replica.node_wide;
         let alone = state.replicas.iter().all(|id| *id == node_wide.node_id());
-        let before = replica.role_and_epoch();
         let mut role = replica.role.lock();
+        let before = replica.role_and_epoch();
         let is_newer = before.epoch != state.leader_epoch || !self.is_leader();
         if !is_newer {
             match &mut *role {
@@ -287,7 +287,7 @@ impl<E: Env> HostedPartition<E> {
             self.step(&mut leader, leader::LeaderEvent::Durable { durable_end, log_end });
             *role = ReplicaRole::Leader(leader);
         }
-        drop(role);
+        replica.unlock_changed(role);
         if is_newer {
             self.watchers().wake_all();
         }
@@ -330,7 +330,7 @@ impl<E: Env> HostedPartition<E> {
         let follower = Follower::new(leader, epoch, replica.node_wide.backoff_ms());
         *role = ReplicaRole::Follower(Box::new(follower));
         replica.commits.end(ErrorCode::NotLeaderOrFollower);
-        drop(role);
+        replica.unlock_changed(role);
         replica.followers_moved();
         self.watchers().wake_all();
         Ok(true)
@@ -371,9 +371,11 @@ impl<E: Env> HostedPartition<E> {
     /// error.
     pub(crate) fn close(&self, error: ErrorCode) {
         let replica = &*self.replica;
-        *replica.role.lock() = ReplicaRole::Nothing;
+        let mut role = replica.role.lock();
+        *role = ReplicaRole::Nothing;
         replica.publish_role(self.leader_epoch(), RoleKind::Nothing);
         replica.commits.end(error);
+        replica.unlock_changed(role);
         replica.followers_moved();
         self.watchers().wake_all();
     }

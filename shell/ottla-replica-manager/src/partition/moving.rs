@@ -60,7 +60,7 @@ impl<E: Env> HostedPartition<E> {
                     Follower::new(follower.leader(), epoch, replica.node_wide.backoff_ms());
             }
         }
-        drop(role);
+        replica.unlock_changed(role);
         moved.watchers().wake_all();
         Ok((moved, lsn))
     }

@@ -48,6 +48,15 @@ impl<E: Env> HostedTopic<E> {
         partitions: Vec<Option<Arc<HostedPartition<E>>>>,
         validation: Option<Arc<TopicValidation>>,
     ) -> HostedTopic<E> {
+        let is_misplaced = |(at, partition): (usize, &Option<Arc<HostedPartition<E>>>)| {
+            partition
+                .as_ref()
+                .is_some_and(|one| one.topic_id() != id || usize::try_from(one.index()) != Ok(at))
+        };
+        assert!(
+            !partitions.iter().enumerate().any(is_misplaced),
+            "a topic has each of its partitions at that partition's index"
+        );
         let is_restricted = is_internal(&name) || validation.is_some();
         HostedTopic { name, id, is_restricted, validation, meters: Arc::default(), partitions }
     }
@@ -177,7 +186,8 @@ impl<E: Env> PartitionRegistry<E> {
         let mut assigned = Vec::with_capacity(indexes.len());
         for index in indexes {
             let Some(state) = topic.partitions.get(index) else { continue };
-            let at = usize::try_from(*index).expect("the controller counts from 0");
+            // No controller writes a negative index, and no request can name one.
+            let Ok(at) = usize::try_from(*index) else { continue };
             let known = partitions.get_mut(at).and_then(Option::take);
             let is_here = state.replicas.contains(&self.node_wide.node_id());
             let partition = match known {

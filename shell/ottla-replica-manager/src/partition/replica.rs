@@ -15,10 +15,10 @@ use ottla_log::{MovedOffset, Offsets, ProgressListener, TopicIdPartition};
 use ottla_protocol::ErrorCode;
 use ottla_replica::leader::{self, LeaderAction};
 use ottla_replica::{Follower, Leader};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::commits::{CommitDelay, CommitWaits};
+use super::commits::{CommitDelay, CommitWaits, NO_EPOCH};
 use super::replica_context::{PartitionKey, ReplicaContext};
 use super::watchers::PartitionWatchers;
 use super::whole_copy::WholeCopy;
@@ -49,6 +49,21 @@ pub(super) enum RoleKind {
 }
 
 impl RoleAndEpoch {
+    /// Asserts that `role` is this one, and that commits are awaited in this epoch exactly if the node leads.
+    fn assert_matches(self, role: &ReplicaRole, commit_epoch: i32) {
+        let (kind, epoch) = match role {
+            ReplicaRole::Nothing => (RoleKind::Nothing, self.epoch),
+            ReplicaRole::Alone => (RoleKind::Alone, self.epoch),
+            ReplicaRole::Leader(leader) => (RoleKind::Leader, leader.leader_epoch()),
+            ReplicaRole::Follower(follower) => (RoleKind::Follower, follower.leader_epoch()),
+        };
+        let held = RoleAndEpoch { epoch, role: kind };
+        assert_eq!(self, held, "role and leader epoch change together");
+        let leads = matches!(kind, RoleKind::Alone | RoleKind::Leader);
+        let led_epoch = if leads { epoch } else { NO_EPOCH };
+        assert_eq!(commit_epoch, led_epoch, "the waits for commits end with their leader epoch");
+    }
+
     fn pack(self) -> u64 {
         let role = match self.role {
             RoleKind::Nothing => 0,
@@ -122,6 +137,11 @@ impl<E: Env> Replica<E> {
     /// Publishes the role. Call it with the role locked.
     pub(super) fn publish_role(&self, epoch: i32, role: RoleKind) {
         self.role_and_epoch.store(RoleAndEpoch { epoch, role }.pack(), Ordering::SeqCst);
+    }
+
+    /// Ends a change of the role: asserts that requests and waits see the new role, and then unlocks it.
+    pub(super) fn unlock_changed(&self, role: MutexGuard<'_, ReplicaRole>) {
+        self.role_and_epoch().assert_matches(&role, self.commits.epoch());
     }
 
     pub(super) fn has_enough_in_sync(&self) -> bool {
@@ -221,7 +241,25 @@ impl<E: Env> ProgressListener for Replica<E> {
 
 #[cfg(test)]
 mod tests {
-    use super::{RoleAndEpoch, RoleKind};
+    use super::{Follower, NO_EPOCH, ReplicaRole, RoleAndEpoch, RoleKind};
+
+    fn follower_in(epoch: i32) -> ReplicaRole {
+        ReplicaRole::Follower(Box::new(Follower::new(1, epoch, 100)))
+    }
+
+    #[test]
+    #[should_panic(expected = "role and leader epoch change together")]
+    fn a_role_with_another_epoch_than_the_published_one_is_a_bug() {
+        let published = RoleAndEpoch { epoch: 4, role: RoleKind::Follower };
+        published.assert_matches(&follower_in(5), NO_EPOCH);
+    }
+
+    #[test]
+    #[should_panic(expected = "the waits for commits end with their leader epoch")]
+    fn a_follower_with_waits_for_commits_is_a_bug() {
+        let published = RoleAndEpoch { epoch: 5, role: RoleKind::Follower };
+        published.assert_matches(&follower_in(5), 4);
+    }
 
     #[test]
     fn role_and_epoch_survive_packing() {

@@ -129,6 +129,7 @@ impl<E: Env> ReplicaDriver<E> {
         topic: &TopicImage,
         indexes: impl Iterator<Item = i32>,
     ) -> Result<Vec<Assigned<E>>, LogError> {
+        self.assert_registered();
         let settings = self.topic_settings(image, topic);
         let indexes: Vec<i32> = indexes.collect();
         self.protect_doubted_logs(topic.id, &indexes);

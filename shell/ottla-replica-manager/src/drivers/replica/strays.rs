@@ -67,6 +67,12 @@ impl<E: Env> ReplicaDriver<E> {
         else {
             return Ok(());
         };
+        self.assert_registered();
+        let state = image.topics.partition(id.topic_id, id.partition);
+        assert!(
+            state.is_none_or(|state| !state.replicas.contains(&self.node.node_id)),
+            "a log is removed only if the committed metadata has no replica for it"
+        );
         let clear = || match decision {
             StrayDecision::Delete(RemovalReason::ReplicaRemoved) if dirs.is_pending_import(log) => {
                 dirs.set_aside(id.topic_id, id.partition, AsideReason::NotAssigned)

@@ -109,4 +109,16 @@ impl FetchParams {
             FetchingClient::Consumer { .. } => offsets.high_watermark,
         }
     }
+
+    /// Asserts that the client may get the records below `end`, which were read from a log with these offsets.
+    pub(super) fn assert_may_see(&self, end: i64, offsets: &Offsets) {
+        if self.takes_uncommitted || self.isolation() == FetchIsolation::LogEnd {
+            return;
+        }
+        assert!(end <= offsets.high_watermark, "consumers get only committed records");
+        assert!(
+            !self.reads_committed || end <= offsets.last_stable,
+            "read_committed consumers get only records below the last stable offset"
+        );
+    }
 }

@@ -153,14 +153,18 @@ async fn read_one<E: Env>(
                 }
                 from => Ok(Some(from)),
             };
-            match from {
+            let outcome = match from {
                 Ok(Some(from)) => {
                     read_local(node, params, &partition, &view, from, &options, &mut fetched)
                         .await
                         .map(|()| partition)
                 }
                 other => other.map(|_| partition),
+            };
+            if fetched.bytes > 0 {
+                params.assert_may_see(fetched.next_offset, &view.offsets);
             }
+            outcome
         }
     };
     match outcome {
