@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::node::{Folder, Node, finish, ottla, within};
+use crate::node::{Folder, Node, finish, ottla, until, within};
 
 /// Opens, uses and reopens every stored data directory of an earlier release. `left` selects how that release was ended.
 fn all_open(left: &str) {
@@ -259,6 +259,25 @@ fn the_tier_of_a_release_is_read_and_never_forgotten() {
         let node = OpenedNode::start_with(&folder, &["--set", "ottla.tier.url=tier"]);
         node.produce("t", "6\n");
         assert_eq!(node.run(&["consume", "t", "--exit"]), "1\n2\n3\n4\n5\n6\n");
+        if folder.path().join("data/ottla.tier").exists() {
+            // The unpacked directory is a copy, so the release's claim in generation 1 bars it from the bucket.
+            let health = || finish(&mut node.command(&["cluster", "health"]));
+            until("the claim is found", || health().out.contains("ottla.tier.generations=1,2"));
+            node.run(&["config", "set", "ottla.tier.generations=1,2"]);
+            until("the node owns the bucket", || health().code == Some(0));
+            assert_eq!(node.run(&["consume", "t", "--exit"]), "1\n2\n3\n4\n5\n6\n");
+        }
         node.run(&["cluster", "health"]);
     }
+}
+
+/// Release 0.5.0 leaves this empty file if it is killed while it recovers from lost writes. A start that has handled it removes it.
+#[test]
+fn the_mark_of_an_incomplete_metadata_log_keeps_its_name() {
+    let folder =
+        unpack(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.5.0-killed.tar.gz"));
+    let mark = folder.path().join("data/__cluster_metadata-0/ottla.incomplete");
+    std::fs::write(&mark, "").unwrap();
+    let _node = OpenedNode::start(&folder);
+    assert!(!mark.exists());
 }
