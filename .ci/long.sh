@@ -3,7 +3,7 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
-  http mirror backup all-features tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  http mirror backup all-features routine tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 dist)
@@ -118,6 +118,10 @@ long_backup() {
 long_all_features() {
   optimized
   step "$xtask" all-features --minutes 25 --seed "$seed" --binary "$ottla"
+}
+long_routine() {
+  optimized
+  step "$xtask" routine --release "$(awk '!/^#/ { newest = $1 } END { print newest }' RELEASES)" --kafka --jobs 2 --if-possible --binary "$ottla"
 }
 long_tier() {
   local python=$target/tools/confluent-kafka/bin/python

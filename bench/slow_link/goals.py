@@ -12,9 +12,7 @@ import dataclasses
 import math
 import os
 import pathlib
-import re
 import signal
-import socket
 import sys
 import tempfile
 import threading
@@ -25,6 +23,7 @@ from confluent_kafka import admin
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
 from harness.kafka import KafkaNode, kafka_jars
+from harness.links import SlowLinks
 from harness.node import voter_settings
 
 from harness import Node, free_addresses
@@ -47,54 +46,14 @@ class Run:
     isr_sizes: list[tuple[float, int]]
 
 
-class SlowLinks:
-    """Stands before the leader's listener, and limits the bytes a second that each follower gets."""
-
-    def __init__(self, leader: str) -> None:
-        host, port = leader.rsplit(":", 1)
-        self.leader = (host, int(port))
-        self.server = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.server.getsockname()[1]}"
-        self.free_at: dict[int, float] = collections.defaultdict(float)
-        self.lock = threading.Lock()
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self) -> None:
-        while True:
-            threading.Thread(target=self.serve, args=(self.server.accept()[0],), daemon=True).start()
-
-    def serve(self, client: socket.socket) -> None:
-        with contextlib.suppress(OSError), client, socket.create_connection(self.leader) as leader:
-            for one in (client, leader):
-                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # Kafka sends the size of a request first, and the client id follows in the header.
-            first = client.recv(4, socket.MSG_WAITALL)
-            first += client.recv(int.from_bytes(first), socket.MSG_WAITALL)
-            leader.sendall(first)
-            fetcher = re.search(rb"broker-(\d+)-fetcher", first)
-            threading.Thread(target=self.copy, args=(client, leader, 0), daemon=True).start()
-            self.copy(leader, client, int(fetcher[1]) if fetcher else 0)
-
-    def copy(self, source: socket.socket, target: socket.socket, follower: int) -> None:
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                if rate := BYTES_PER_SECOND.get(follower):
-                    with self.lock:
-                        self.free_at[follower] = max(self.free_at[follower], time.monotonic() - 0.005) + len(data) / rate
-                    time.sleep(max(0.0, self.free_at[follower] - time.monotonic()))
-                target.sendall(data)
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_RDWR)
-
-
 def measure(name: str, folder: pathlib.Path) -> Run:
     addresses = free_addresses(6)
-    links = SlowLinks(addresses[0])
+    leader = SlowLinks(BYTES_PER_SECOND).before(addresses[0])
     with contextlib.ExitStack() as ending:
         nodes = []
         for at in range(3):
             settings = voter_settings(at, addresses[:3], addresses[3:]) | {"min.insync.replicas": 2}
-            settings["advertised.listeners"] = f"PLAINTEXT://{links.address if at == 0 else addresses[at]}"
+            settings["advertised.listeners"] = f"PLAINTEXT://{leader if at == 0 else addresses[at]}"
             home = folder / f"{name}-{at}"
             node = KafkaNode(home, settings, binary=kafka_jars("server", "4.4.0")) if name == "Kafka" else Node(home, settings | {"ottla.http.listen": "off"})
             nodes.append(ending.enter_context(node.launch()))

@@ -16,6 +16,7 @@ mod instructions;
 mod migration;
 mod oracle;
 mod released;
+mod routine;
 mod sim;
 mod source;
 mod suites;
@@ -68,6 +69,8 @@ enum RepositoryTask {
     Mixed(chaos::ChaosOptions),
     /// Run a real cluster with all features, one fault at a time; compare it with its restores and its mirror
     AllFeatures(ForwardedArguments),
+    /// Run an operator's routines on a real cluster under load; compare this build with releases and Apache Kafka
+    Routine(ForwardedArguments),
     /// Replace nodes of Apache Kafka by Ottla on their own data, and back
     Migration(migration::MigrationOptions),
     /// Make each system call of the real binary on its data fail in turn, then check all records
@@ -108,6 +111,7 @@ fn main() -> ExitCode {
         RepositoryTask::Chaos(options) => chaos::run("chaos", options),
         RepositoryTask::Mixed(options) => chaos::run("mixed", options),
         RepositoryTask::AllFeatures(passed) => all_features::run(&passed.args),
+        RepositoryTask::Routine(passed) => routine::run(&passed.args),
         RepositoryTask::Migration(options) => migration::run(options),
         RepositoryTask::Faults(options) => faults::run(&options),
         RepositoryTask::Sim(options) => sim::run(&options),

@@ -26,7 +26,7 @@ class KafkaNode(Node):
         properties.write_text("".join(f"{key}={value}\n" for key, value in self.settings.items()))
         errors = ""
         for tool in STORAGE_TOOLS:
-            done = subprocess.run(self.java(tool, "format", "-t", CLUSTER_ID, "-c"), capture_output=True, text=True, check=False)
+            done = subprocess.run(self.java(tool, "format", "-t", CLUSTER_ID, "--ignore-formatted", "-c"), capture_output=True, text=True, check=False)
             if done.returncode == 0:
                 return
             errors += done.stdout + done.stderr

@@ -1,0 +1,72 @@
+"""Runs one routine on one side. Each has a process of its own, so that its clients, links and mounts disturb no other."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import traceback
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "harness/python"))
+
+import disks
+from figures import Figures, Side
+from routines import ROUTINES
+from stage import Stage
+
+TRIAL_SECONDS_MAX = 600
+
+
+def measure(side: Side, routine: str, is_short: bool, folder: Path) -> Figures:
+    """Starts that process. `folder` is new, and keeps the logs afterwards."""
+    words = [sys.executable, __file__, json.dumps([dataclasses.asdict(side), routine, is_short, str(folder)])]
+    if ROUTINES[routine].needs_mounts:
+        entry = disks.own_mounts()
+        if entry is None:
+            return Figures(error="small disks need root, or user namespaces")
+        words = entry + words
+    folder.mkdir(parents=True)
+    variables = os.environ | {"OTTLA": side.binary, "ROUTINE_OUTER_MOUNTS": os.readlink("/proc/self/ns/mnt")}
+    # The first compiler alone: three JVMs that optimize would take the processors for the whole routine.
+    variables |= {"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
+    with (folder / "trial.log").open("w") as log, subprocess.Popen(words, env=variables, stdout=log, stderr=log) as process:
+        try:
+            process.wait(TRIAL_SECONDS_MAX)
+        except subprocess.TimeoutExpired:
+            process.terminate()
+    for node in folder.glob("*/"):
+        for data in node.glob("*/"):
+            shutil.rmtree(data)
+    if not (folder / "figures.json").exists():
+        return Figures(error=f"its process ended with the exit code {process.returncode}, and without figures")
+    return Figures(**json.loads((folder / "figures.json").read_text()))
+
+
+def interrupt(*_: object) -> None:
+    raise TimeoutError(f"the routine was stopped, or took over {TRIAL_SECONDS_MAX} s")
+
+
+def main() -> None:
+    side, routine, is_short, folder = json.loads(sys.argv[1])
+    signal.signal(signal.SIGTERM, interrupt)
+    with contextlib.ExitStack() as ending:
+        stage = Stage(Side(**side), Path(folder), is_short, ending)
+        try:
+            ROUTINES[routine].steps(stage)
+            stage.end()
+        except Exception as error:  # noqa: BLE001 - whatever ends a routine is its result
+            traceback.print_exc()
+            stage.figures.error = str(error) or repr(error)
+    Path(folder, "figures.json").write_text(json.dumps(dataclasses.asdict(stage.figures)))
+    # The clients would otherwise try to leave a cluster that is gone.
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()
