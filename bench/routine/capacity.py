@@ -18,10 +18,9 @@ BALANCER_INTERVAL_SECONDS = 0.5
 
 def added_disk(stage: Stage) -> None:
     """Node 3's disk is 82 % full. It gets one that is four times as large, and then a new topic, half of which would fill the old."""
-    cluster = stage.prepare(WIDE)
-    old = disks.mount(cluster.nodes[3].folder / "old", 128 * MIB)
-    new = disks.mount(cluster.nodes[3].folder / "new", 512 * MIB)
-    cluster.configure(3, {"log.dirs": old / "data"})
+    cluster = stage.prepare(WIDE, disk_bytes=64 * MIB)
+    old = stage.disks[3]
+    new = disks.mount(cluster.nodes[3].folder / "new", 256 * MIB)
     stage.begin()
     cluster.stop(3)
     cluster.wait_until_out(3)
@@ -33,7 +32,7 @@ def added_disk(stage: Stage) -> None:
     stage.wait_until_in_sync()
     with stage.recovery():
         cluster.create("views", [[3]] * 6, {"min.insync.replicas": 1})
-        stage.ledger.write("views", 6, 54 * MIB, BULK_RECORD_BYTES, WIDE.bytes_per_second / 2)
+        stage.ledger.write("views", 6, 27 * MIB, BULK_RECORD_BYTES, WIDE.bytes_per_second / 2)
         # If the old disk has become full, the audit needs this room.
         (old / "ballast").unlink()
 
@@ -46,7 +45,7 @@ def added_node(stage: Stage) -> None:
     with stage.recovery(copies_to=4):
         if cluster.is_kafka:
             reassign(stage, lambda index, replicas: [4 if node == index % 4 else node for node in replicas])
-        elif stage.command("cluster rebalance"):
+        elif stage.command("cluster rebalance", may_repeat=True):
             wait_until("node 4 has replicas", lambda: any(4 in one.replicas for one in cluster.partitions().values()))
 
 
@@ -60,36 +59,32 @@ def decommission(stage: Stage) -> None:
 def lowered_retention(stage: Stage) -> None:
     """Four disks are two thirds full, so three cannot hold the replicas. A lower retention makes room for a decommission."""
     quick = {"log.retention.check.interval.ms": 300, "log.segment.delete.delay.ms": 0, "log.initial.task.delay.ms": 0}
-    cluster = stage.prepare(WIDE, quick | {"ottla.balance.interval.ms": round(1000 * BALANCER_INTERVAL_SECONDS)})
-    mounted = [disks.mount(node.folder / "disk", 64 * MIB) for node in cluster.nodes.values()]
-    for node, disk in zip(cluster.nodes, mounted, strict=True):
-        cluster.configure(node, {"log.dirs": disk / "data"})
+    cluster = stage.prepare(WIDE, quick | {"ottla.balance.interval.ms": round(1000 * BALANCER_INTERVAL_SECONDS)}, disk_bytes=40 * MIB)
     stage.begin(nodes=4)
     cluster.create("events", cluster.spread(), {"segment.bytes": MIB})
     stage.ledger.expiring.add("events")
-    stage.ledger.write("events", 4, 46 * MIB, BULK_RECORD_BYTES)
+    stage.ledger.write("events", 4, 29 * MIB, BULK_RECORD_BYTES)
     # The balancer gets the time to see the partitions at their largest.
     time.sleep(4 * BALANCER_INTERVAL_SECONDS)
     if stage.command(f"topic alter events -c retention.bytes={MIB}"):
-        wait_until("retention has freed the disks", lambda: max(map(disks.used_share, mounted)) < 0.35)
-    # The controller learns of the free space in one of its next rounds, so an early refusal is no fault.
-    remove_fourth_node(stage, retry_seconds=stage.patience_seconds)
+        wait_until("retention has freed the disks", lambda: max(map(disks.used_share, stage.disks.values())) < 0.45)
+    remove_fourth_node(stage)
 
 
-def remove_fourth_node(stage: Stage, retry_seconds: float = 0) -> None:
+def remove_fourth_node(stage: Stage) -> None:
     cluster = stage.cluster
     with stage.recovery():
         if cluster.is_kafka:
             is_moved = reassign(stage, lambda _, replicas: [min({1, 2, 3} - set(replicas)) if node == 4 else node for node in replicas])
         else:
-            is_moved = stage.command("cluster decommission 4", retry_seconds)
+            is_moved = stage.command("cluster decommission 4", may_repeat=True)
         if is_moved:
             wait_until("node 4 has no replicas", lambda: all(4 not in one.replicas for one in cluster.partitions().values()))
     if is_moved:
         cluster.stop(4)
         wait_until("node 4 is down", lambda: 4 not in cluster.brokers())
         if not cluster.is_kafka:
-            stage.command("cluster decommission 4")
+            stage.command("cluster decommission 4", may_repeat=True)
         stage.ledger.wait_for_flow()
 
 

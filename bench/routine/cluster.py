@@ -53,7 +53,10 @@ class Cluster:
 
     def launch(self, *nodes: int) -> None:
         with ThreadPoolExecutor() as threads:
-            list(threads.map(lambda node: self.nodes[node].launch(), nodes))
+            list(threads.map(lambda node: self.nodes[node].prepare(), nodes))
+        # A node ends with the thread that has started it.
+        for node in nodes:
+            self.nodes[node].launch()
         self.running.update(nodes)
 
     def start(self, *nodes: int) -> None:

@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 MIB = 1 << 20
+MARK = "ROUTINE_HAS_OWN_MOUNTS"
 
 
 @functools.cache
@@ -19,13 +20,18 @@ def own_mounts() -> list[str] | None:
         for words in (["unshare", "--mount"], ["unshare", "--map-root-user", "--mount"]):
             trial = [*words, "mount", "-t", "tmpfs", "none", folder]
             if shutil.which("unshare") and subprocess.run(trial, capture_output=True, check=False).returncode == 0:
-                return words
+                return [*words, "env", f"{MARK}=1"]
     return None
 
 
+def may_mount() -> bool:
+    """Whether the words of `own_mounts` have started this process."""
+    return os.environ.get(MARK) == "1"
+
+
 def mount(path: Path, size_bytes: int) -> Path:
-    if os.readlink("/proc/self/ns/mnt") == os.environ.get("ROUTINE_OUTER_MOUNTS", os.readlink("/proc/self/ns/mnt")):
-        raise RuntimeError("this process has no mount namespace of its own")
+    if not may_mount():
+        raise RuntimeError("small disks need root, or user namespaces")
     path.mkdir(parents=True)
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size_bytes}", "none", path], check=True)
     return path

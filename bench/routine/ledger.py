@@ -17,8 +17,8 @@ from writer import Flow, Writer
 
 from harness import LIMIT_SECONDS
 
-ALL_PER_SECOND = 40
-ONE_PER_SECOND = 20
+ALL_PER_SECOND = 20
+ONE_PER_SECOND = 10
 ONE_RECORD_BYTES = 100
 BULK_UNDER_WAY = 16
 

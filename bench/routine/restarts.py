@@ -7,12 +7,13 @@ import shutil
 import time
 
 from harness.commands import ottla
-from stage import NARROW, SESSION_SECONDS, WIDE, Stage
+from stage import NARROW, WIDE, Stage
 from waiting import within
 
 # A node needs 9 s to copy this backlog, and 16 s beside the steady producers. It builds up in a stop of 20 s.
 LONG_BACKLOG_SECONDS = 9
 SHORT_BACKLOG_SECONDS = 3
+START_SECONDS_MAX = 15
 
 
 def rolling_restart(stage: Stage) -> None:
@@ -41,9 +42,9 @@ def full_stop(stage: Stage) -> None:
         time.sleep(2)
     cluster.stop(3)
     cluster.launch(1, 2)
-    # Either node may still be unlisted then, because it need not serve before node 3 is back.
-    within(5 * SESSION_SECONDS if cluster.is_kafka else SESSION_SECONDS, lambda: cluster.brokers() >= {1, 2})
-    time.sleep(SESSION_SECONDS + 2)
+    # This wait may end without them, because a node need not serve before node 3 is back.
+    within(START_SECONDS_MAX, lambda: cluster.brokers() >= {1, 2})
+    time.sleep(int(str(stage.settings["broker.session.timeout.ms"])) / 1000 + 2)
     cluster.start(3)
     stage.ledger.wait_for_flow()
     with stage.recovery():
@@ -61,14 +62,13 @@ def killed_node(stage: Stage) -> None:
 
 
 def replaced_disk(stage: Stage) -> None:
-    """Node 3 returns with an empty disk for its partitions. Its metadata log is on another disk."""
+    """Node 3 returns with an empty directory for its partitions. It keeps its metadata log, which has a directory of its own."""
     cluster = stage.prepare(NARROW)
-    home = cluster.nodes[3].folder
-    cluster.configure(3, {"metadata.log.dir": home / "metadata"})
+    cluster.configure(3, {"metadata.log.dir": stage.disks[3] / "metadata"})
     stage.begin()
     cluster.stop(3)
-    shutil.rmtree(home / "data")
-    (home / "data").mkdir()
+    shutil.rmtree(stage.disks[3] / "data")
+    (stage.disks[3] / "data").mkdir()
     cluster.configure(3, {"ottla.log.dirs.lost": "*"})
     return_to_backlog(stage, 3, LONG_BACKLOG_SECONDS)
 

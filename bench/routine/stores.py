@@ -14,12 +14,14 @@ from waiting import wait_until
 from harness import LIMIT_SECONDS
 
 BACKUP = "s3://bucket/backup"
-TABLE_KEYS = 250
-TABLE_VALUE_BYTES = 4000
+TABLE_KEYS = 400
+TABLE_VALUE_BYTES = 10_000
+# A round of the cleaner waits up to 10 s for a flush, which is too long for each restore point.
+COMPACTED_BEFORE = (2, 12)
 
 
 def restore_points(stage: Stage) -> None:
-    """20 restore points of the producers' logs and of a compacted table of 1 MB. Between two, the cleaner removes one old value."""
+    """20 restore points of the producers' logs and of a compacted table of 4 MB, in which one key changes twice between two of them."""
     bucket = open_bucket()
     cluster = stage.prepare(WIDE, {"log.cleaner.backoff.ms": 100})
     stage.begin()
@@ -34,7 +36,8 @@ def restore_points(stage: Stage) -> None:
                 producer.produce("stock", value, "tea")
             if producer.flush(LIMIT_SECONDS):
                 raise TimeoutError("the table takes no records")
-            wait_until_compacted(consumer, TABLE_KEYS + 2 * point)
+            if point in COMPACTED_BEFORE:
+                wait_until_compacted(consumer, TABLE_KEYS + 2 * point)
             stage.command(f"backup create {BACKUP}")
     note(stage, bucket)
     stage.command(f"backup verify {BACKUP}")
@@ -46,11 +49,11 @@ def wait_until_compacted(consumer: kafka.Consumer, offset: int) -> None:
         message = consumer.poll(2)
         return message is not None and not message.error() and (message.offset() or 0) > offset
 
-    wait_until(f"the cleaner has removed offset {offset} of the table", is_removed)
+    wait_until(f"the cleaner has removed offset {offset} of the table", is_removed, 0.5)
 
 
 def small_local_limit(stage: Stage) -> None:
-    """A tiered topic with local.retention.bytes=1 gets 24 MiB. The audit reads it from the store.
+    """A tiered topic with local.retention.bytes=1 gets 16 MiB. The audit reads it from the store.
 
     In the end a local retention time sends the rest to the store, so that all sides upload the same records, however large their segments are.
     """
@@ -59,7 +62,7 @@ def small_local_limit(stage: Stage) -> None:
     stage.begin()
     cluster.create("archive", [[1, 2, 3]], {"remote.storage.enable": "true", "local.retention.bytes": 1})
     with stage.recovery():
-        stage.ledger.write("archive", 1, (4 if stage.is_short else 24) * MIB, 65_536, 3 * MIB)
+        stage.ledger.write("archive", 1, (4 if stage.is_short else 16) * MIB, 65_536, 2 * MIB)
         if stage.command("topic alter archive -c local.retention.ms=1000"):
             end = [len(stage.ledger.writers[-1].acknowledged)]
             wait_until("all records are only in the tier", lambda: offsets(cluster.bootstrap, "archive", "earliest-local") == end, 0.5)

@@ -26,13 +26,9 @@ TRIAL_SECONDS_MAX = 600
 def measure(side: Side, routine: str, is_short: bool, folder: Path) -> Figures:
     """Starts that process. `folder` is new, and keeps the logs afterwards."""
     words = [sys.executable, __file__, json.dumps([dataclasses.asdict(side), routine, is_short, str(folder)])]
-    if ROUTINES[routine].needs_mounts:
-        entry = disks.own_mounts()
-        if entry is None:
-            return Figures(error="small disks need root, or user namespaces")
-        words = entry + words
+    words = (disks.own_mounts() or []) + words
     folder.mkdir(parents=True)
-    variables = os.environ | {"OTTLA": side.binary, "ROUTINE_OUTER_MOUNTS": os.readlink("/proc/self/ns/mnt")}
+    variables = os.environ | {"OTTLA": side.binary}
     # The first compiler alone: three JVMs that optimize would take the processors for the whole routine.
     variables |= {"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
     with (folder / "trial.log").open("w") as log, subprocess.Popen(words, env=variables, stdout=log, stderr=log) as process:

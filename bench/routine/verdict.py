@@ -25,9 +25,9 @@ class Margin:
 # These counts must be 0, whatever a release does.
 NEVER = ("lost_all", "dropped_one", "repeated_all", "unread", "refused")
 MARGINS = {
-    # With acks=1, a change of the leader may lose or repeat the records that are under way: at most 20, for each of two changes.
-    "lost_one": Margin(1, 40),
-    "repeated_one": Margin(1, 40),
+    # With acks=1, a change of the leader may lose or repeat the records that are under way: at most 10, for each of three changes.
+    "lost_one": Margin(1, 30),
+    "repeated_one": Margin(1, 30),
     "rate_all": Margin(0.75, 0),
     "rate_one": Margin(0.75, 0),
     "p50_all_ms": Margin(2, 200),

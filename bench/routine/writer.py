@@ -12,6 +12,9 @@ from typing import Any
 
 import confluent_kafka as kafka
 
+# A follower gets whole batches, so a larger one would undo the small fetches on a narrow link.
+BATCH_BYTES = 49_152
+
 
 @dataclasses.dataclass(frozen=True)
 class Flow:
@@ -47,8 +50,7 @@ class Writer:
         self._error: Exception | None = None
         self._is_sending = True
         self._is_polling = True
-        # A batch has one record, so that the size of a follower's fetch is that of its setting.
-        own = {"acks": flow.acks, "enable.idempotence": flow.acks == "all", "linger.ms": 0, "batch.num.messages": 1, "message.timeout.ms": 0}
+        own = {"acks": flow.acks, "enable.idempotence": flow.acks == "all", "linger.ms": 0, "batch.size": BATCH_BYTES, "message.timeout.ms": 0}
         self._producer = kafka.Producer({**client, **own})
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
