@@ -13,7 +13,7 @@ GOOD = Figures(
 )
 # For each figure, the last value that passes beside GOOD, and one that fails.
 EDGES = {
-    "lost_one": (30, 31), "repeated_one": (30, 31), "rate_all": (30, 29), "rate_one": (15, 14), "p50_all_ms": (230, 231),
+    "lost_one": (30, 31), "repeated_one": (30, 31), "rate_all": (32, 31), "rate_one": (16, 15), "p50_all_ms": (230, 231),
     "p50_one_ms": (206, 207), "longest_all_ms": (3800, 3801), "longest_one_ms": (3600, 3601), "in_sync_seconds": (29, 30),
     "store_bytes": (4_000_000, 4_000_001), "store_requests": (200, 201),
 }

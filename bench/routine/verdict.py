@@ -28,8 +28,8 @@ MARGINS = {
     # With acks=1, a change of the leader may lose or repeat the records that are under way: at most 10, for each of three changes.
     "lost_one": Margin(1, 30),
     "repeated_one": Margin(1, 30),
-    "rate_all": Margin(0.75, 0),
-    "rate_one": Margin(0.75, 0),
+    "rate_all": Margin(0.8, 0),
+    "rate_one": Margin(0.8, 0),
     "p50_all_ms": Margin(2, 200),
     "p50_one_ms": Margin(2, 200),
     "longest_all_ms": Margin(2, 3000),
