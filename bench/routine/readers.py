@@ -50,7 +50,7 @@ def read_whole(topic: str, partitions: int, client: Mapping[str, Any]) -> list[t
     deadline = time.monotonic() + LIMIT_SECONDS
     while len(ended) < partitions:
         if time.monotonic() > deadline:
-            raise TimeoutError(f"of the topic {topic}, only the partitions {sorted(ended)} can be read to their end")
+            raise TimeoutError(f"of the topic {topic}, only the partitions {ended} can be read to their end")
         for message in consumer.consume(1000, 0.05):
             if message.error():
                 continue
