@@ -274,8 +274,12 @@ impl GroupLifeRun {
         let topic_id = self.topic_id;
         self.next_offset += 1;
         let request = self.members[at].identity.commit_request(topic_id, index, offset);
-        let token =
-            self.world.ask(|token| ShardCommand::OffsetCommit { token, version: 8, request });
+        let token = self.world.ask(|token| ShardCommand::OffsetCommit {
+            token,
+            version: 8,
+            request,
+            log_starts: Default::default(),
+        });
         self.probes.push(Probe::Commit { token, index, offset, topic_id });
     }
 
