@@ -11,9 +11,7 @@ use ottla_config::{BrokerConfig, ConfigError, FlushMode, Layers, ReplicaSelector
 use ottla_env::store::Store;
 use ottla_env::{Disk, Env};
 use ottla_protocol::findings::NodeFinding;
-use ottla_replica_manager::{
-    NodeTier, ReplicaShutdown, TierDriver, TierOwnership, start_cleaner, start_repairs,
-};
+use ottla_replica_manager::{NodeTier, TierDriver, TierOwnership, start_cleaner, start_repairs};
 use ottla_validation::SchemaJudge;
 
 use crate::callers::CallerGateway;
@@ -182,6 +180,7 @@ impl<E: Env> Broker<E> {
         tasks.tasks.extend(start_coordinators(&node));
         tasks.drivers.extend(node.coordinators.markers.start());
         tasks.drivers.extend(node.coordinators.rebalances.start());
+        tasks.drivers.push(wiring::replica_shutdown(&node).watch_quorum());
         tasks.drivers.push(env.spawn_lasting("stall watch", watch_stalls(Arc::clone(&node))));
         Ok(Broker { node, listening, phase, controller_phase, bound, tasks, schemas: None })
     }
@@ -278,8 +277,7 @@ impl<E: Env> Broker<E> {
         }
         // The audit topic can be written only while this node still serves.
         self.finish_audit().await;
-        let registry = &self.node.partitions;
-        let replicas = ReplicaShutdown { env: &env, registry, cluster: &*self.node.cluster };
+        let replicas = wiring::replica_shutdown(&self.node);
         replicas.before_leaving().await;
         let has_left = self.node.lifecycle.leave(LEAVE_MAX).await;
         replicas.after_leaving().await;

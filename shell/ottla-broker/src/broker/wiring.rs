@@ -8,7 +8,7 @@ use ottla_metadata::authorizer::Authorizer;
 use ottla_quorum::RaftDriver;
 use ottla_replica_manager::{
     HostCluster, IsrDriver, MoveDriver, NodeIdentity, PartitionRegistry, ReplicaContext,
-    ReplicaDriver,
+    ReplicaDriver, ReplicaShutdown,
 };
 
 use super::StartError;
@@ -153,6 +153,12 @@ pub(super) fn start_coordinators<E: Env>(node: &Node<E>) -> Vec<Task> {
 pub(super) fn isr_driver<E: Env>(node: &Node<E>) -> Arc<IsrDriver<E>> {
     let cluster = Arc::clone(&node.cluster);
     IsrDriver::new(node.env.clone(), Arc::clone(&node.partitions), node.config.shared(), cluster)
+}
+
+/// Creates the part that keeps the records of acks=1 across a shutdown.
+pub(super) fn replica_shutdown<E: Env>(node: &Node<E>) -> ReplicaShutdown<E> {
+    let registry = Arc::clone(&node.partitions);
+    ReplicaShutdown { env: node.env.clone(), registry, cluster: Arc::clone(&node.cluster) }
 }
 
 /// Creates the driver that reports the replicas' data directories to the controller.

@@ -75,9 +75,12 @@ impl<E: Env> ReplicaDriver<E> {
     /// Notes whether a majority of the voters has been shut down.
     pub fn note_quorum(&self, is_shut_down: bool) {
         let node_wide = self.registry.node_wide();
-        let was_stopping = node_wide.is_stopping();
-        node_wide.is_quorum_shut_down.store(is_shut_down, Ordering::SeqCst);
-        if is_shut_down && !was_stopping && self.has_roles.load(Ordering::SeqCst) {
+        let was_shut_down = node_wide.is_quorum_shut_down.swap(is_shut_down, Ordering::SeqCst);
+        if !is_shut_down || was_shut_down || !self.has_roles.load(Ordering::SeqCst) {
+            return;
+        }
+        node_wide.quorum_ends.notify_one();
+        if !node_wide.is_shutting_down.load(Ordering::SeqCst) {
             tracing::warn!(
                 "a majority of the controllers has been shut down. Until one of them is back, this \
                  broker treats acks=1 like acks=all, because the next start could drop records that \

@@ -6,7 +6,8 @@
 //! - While this node shuts down, or a majority of the voters has been shut down, acks=1 is treated like acks=all.
 //! - Before the controller moves the leaderships, the in-sync replicas get time to fetch the records that were acknowledged before.
 //! - While too few replicas are in sync, those that left last stay eligible to lead (KIP-966), although acks=1 goes on without
-//!   them. The leader has the controller withdraw that from them, so the partition waits for this node's return.
+//!   them. The leader has the controller withdraw that from them, so the partition waits for this node's return. It does so
+//!   before its own shutdown, and when the quorum is about to end, because no controller is left afterwards.
 //!
 //! Each wait has a limit, because a node must stop in the time that its supervisor allows.
 
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_env::Env;
+use ottla_env::{Env, Task};
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::messages::AlterPartitionRequest;
 use ottla_protocol::private_fields::EligibleReplicasBehind;
@@ -27,65 +28,95 @@ use crate::partition::registry::{HostedPartition, PartitionRegistry};
 const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The longest wait for the controller.
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The longest wait for the eligible leader replicas. One that has just left the ISR may still be fetching.
+const ELIGIBLE_WAIT_MAX: Duration = Duration::from_millis(150);
 const CHECK_PAUSE: Duration = Duration::from_millis(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// How long the voter whose shutdown ends the quorum goes on fetching. A follower cannot tell when it has all of the leader's
-/// records, so this is a fixed time.
-const LAST_FETCHES: Duration = Duration::from_millis(500);
+/// How long the voter whose shutdown ends the quorum stays, so that the leaders can still reach a controller. It cannot tell when
+/// they are done, so this is a fixed time.
+const QUORUM_GRACE: Duration = Duration::from_millis(750);
 
-/// The steps of a node's shutdown that concern its replicas.
-pub struct ReplicaShutdown<'a, E: Env> {
-    pub env: &'a E,
-    pub registry: &'a PartitionRegistry<E>,
-    pub cluster: &'a dyn HostCluster<E>,
+type Partitions<E> = Vec<Arc<HostedPartition<E>>>;
+
+/// The steps of a shutdown that concern this node's replicas.
+pub struct ReplicaShutdown<E: Env> {
+    pub env: E,
+    pub registry: Arc<PartitionRegistry<E>>,
+    pub cluster: Arc<dyn HostCluster<E>>,
 }
 
-impl<E: Env> ReplicaShutdown<'_, E> {
+impl<E: Env> ReplicaShutdown<E> {
+    /// Starts the task that acts when the quorum is about to end. It runs until it is aborted.
+    pub fn watch_quorum(self) -> Task {
+        self.env.clone().spawn_lasting("quorum shutdown", async move {
+            loop {
+                self.registry.node_wide().quorum_ends.notified().await;
+                self.exclude_eligible_replicas().await;
+            }
+        })
+    }
+
     /// Sees to it that each replica that can be elected has all acknowledged records. Call it before the controlled shutdown.
     pub async fn before_leaving(&self) {
-        let node_wide = self.registry.node_wide();
-        node_wide.is_shutting_down.store(true, Ordering::SeqCst);
-        let mut led = Vec::new();
-        for topic in self.registry.topics() {
-            let has_acknowledged = topic.partitions().filter(|one| one.acknowledged_end() > 0);
-            led.extend(has_acknowledged.cloned());
-        }
-        let mut unreplicated = led.clone();
-        let deadline = self.env.now() + FOLLOWERS_WAIT_MAX;
-        loop {
-            unreplicated.retain(|partition| is_in_sync_replica_behind(partition));
-            if unreplicated.is_empty() || self.env.now() >= deadline {
-                break;
-            }
-            self.env.sleep(CHECK_PAUSE).await;
-        }
-        if !node_wide.is_quorum_shut_down.load(Ordering::SeqCst) {
-            let withdrawn = self.withdraw_eligibility(&led);
-            let _checked_below = self.env.timeout(CONTROLLER_WAIT_MAX, withdrawn).await;
-        }
-        let image = self.cluster.image();
-        led.retain(|one| is_in_sync_replica_behind(one) || is_eligible_replica_behind(one, &image));
-        if let Some(example) = led.first() {
+        self.registry.node_wide().is_shutting_down.store(true, Ordering::SeqCst);
+        let mut behind = self.wait_while(FOLLOWERS_WAIT_MAX, is_in_sync_replica_behind).await;
+        behind.extend(self.exclude_eligible_replicas().await);
+        if let Some(example) = behind.first() {
             tracing::warn!(
-                partitions = led.len(), example = %example.log.id(),
+                example = %example.log.id(),
                 "this broker stops although other replicas lack records that it has acknowledged \
                  with acks=1; these records are lost if such a replica leads next"
             );
         }
     }
 
-    /// Lets the fetchers get the last records that the leaders acknowledged before they learned of the quorum's end. This node
-    /// stays eligible to lead those partitions, and no controller is left to change that. Call it after the controlled shutdown.
+    /// Stays for a moment if this node's shutdown ends the quorum while other brokers lead partitions with eligible leader
+    /// replicas. Call it after the controlled shutdown.
     pub async fn after_leaving(&self) {
-        let node_wide = self.registry.node_wide();
         let image = self.cluster.image();
-        let mut eligible = image.topics.eligible_of(node_wide.node_id());
-        let follows = eligible.any(|id| {
-            image.topics.partition(id.topic_id, id.partition).is_some_and(|one| one.has_leader())
-        });
-        if follows && node_wide.is_quorum_shut_down.load(Ordering::SeqCst) {
-            self.env.sleep(LAST_FETCHES).await;
+        let mut eligible = image.brokers.iter().flat_map(|one| image.topics.eligible_of(one.id));
+        let is_needed = self.registry.node_wide().is_quorum_shut_down.load(Ordering::SeqCst)
+            && eligible.any(|id| {
+                let state = image.topics.partition(id.topic_id, id.partition);
+                state.is_some_and(|state| state.has_leader())
+            });
+        if is_needed {
+            self.env.sleep(QUORUM_GRACE).await;
         }
+    }
+
+    /// Waits until no partition with records of acks=1 is behind, or the time is over. Returns those that still are.
+    async fn wait_while(
+        &self,
+        limit: Duration,
+        is_behind: impl Fn(&HostedPartition<E>) -> bool,
+    ) -> Partitions<E> {
+        let mut behind = Vec::new();
+        for topic in self.registry.topics() {
+            behind.extend(topic.partitions().filter(|one| one.acknowledged_end() > 0).cloned());
+        }
+        let deadline = self.env.now() + limit;
+        loop {
+            behind.retain(|partition| is_behind(partition));
+            if behind.is_empty() || self.env.now() >= deadline {
+                return behind;
+            }
+            self.env.sleep(CHECK_PAUSE).await;
+        }
+    }
+
+    /// Keeps the eligible leader replicas that lack acknowledged records from being elected. Returns the partitions for which that
+    /// has failed.
+    async fn exclude_eligible_replicas(&self) -> Partitions<E> {
+        let is_behind =
+            |one: &HostedPartition<E>| is_eligible_replica_behind(one, &self.cluster.image());
+        let mut behind = self.wait_while(ELIGIBLE_WAIT_MAX, is_behind).await;
+        if !behind.is_empty() {
+            let withdrawn = self.withdraw_eligibility(&behind);
+            let _checked_below = self.env.timeout(CONTROLLER_WAIT_MAX, withdrawn).await;
+            behind.retain(|partition| is_behind(partition));
+        }
+        behind
     }
 
     /// Repeats the request until the metadata shows its effect. A controller that does not know the request changes nothing, so the

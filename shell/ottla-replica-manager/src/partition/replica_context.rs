@@ -45,6 +45,8 @@ pub struct ReplicaContext<E: Env> {
     pub(crate) is_shutting_down: AtomicBool,
     /// A majority of the voters has been shut down, so no further change of a leader or an ISR can be recorded.
     pub(crate) is_quorum_shut_down: AtomicBool,
+    /// Notified when that becomes true.
+    pub(crate) quorum_ends: Notify,
     proposals: Mutex<BTreeMap<PartitionKey, Proposal>>,
     proposed: Notify,
     /// The partitions that are due for the slow-replica check, because a request waits for a commit or a follower is about to
@@ -78,6 +80,7 @@ impl<E: Env> ReplicaContext<E> {
             broker_epoch: AtomicI64::new(-1),
             is_shutting_down: AtomicBool::new(false),
             is_quorum_shut_down: AtomicBool::new(false),
+            quorum_ends: Notify::new(),
             proposals: Mutex::default(),
             proposed: Notify::new(),
             due_for_check: Mutex::default(),
