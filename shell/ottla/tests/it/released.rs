@@ -47,9 +47,7 @@ fn opens_and_opens_again(archive: &Path) {
     node.produce("orders", "new\n");
     node.run(&["topic", "delete", "latest"]);
     node.run(&["consume", "orders", "-g", "billing", "-n", "30"]);
-    let mut group = node.describe("group", "billing");
-    // A node keeps the causes of rebalances only in memory.
-    group["events"] = Value::Array(Vec::new());
+    let group = node.describe("group", "billing");
     records.retain(|line| json(line)["topic"] != "latest");
     let used = node.records(&records);
     assert_eq!(used.len(), records.len() + 1);
@@ -126,8 +124,8 @@ fn lines(text: &str) -> BTreeSet<String> {
 fn assert_kept(before: &Value, now: &Value, place: &str) {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => before.iter().for_each(|(name, value)| {
-            // The epoch rises at every start.
-            if name != "leader_epoch" {
+            // The epoch rises at every start, and a node keeps the causes of rebalances only in memory.
+            if name != "leader_epoch" && name != "events" {
                 assert_kept(value, &now[name], &format!("{place}.{name}"));
             }
         }),
@@ -246,6 +244,7 @@ fn a_mark_that_a_release_has_stored_can_be_accepted() {
 fn the_tier_of_a_release_is_read_and_never_forgotten() {
     for archive in archives("tiered") {
         let folder = unpack(&archive);
+        let has_claims = folder.path().join("data/ottla.tier").exists();
         let node = OpenedNode::start(&folder);
         let health = finish(&mut node.command(&["cluster", "health"]));
         assert!(health.code == Some(1) && health.out.contains("no ottla.tier.url"), "{health:?}");
@@ -259,7 +258,7 @@ fn the_tier_of_a_release_is_read_and_never_forgotten() {
         let node = OpenedNode::start_with(&folder, &["--set", "ottla.tier.url=tier"]);
         node.produce("t", "6\n");
         assert_eq!(node.run(&["consume", "t", "--exit"]), "1\n2\n3\n4\n5\n6\n");
-        if folder.path().join("data/ottla.tier").exists() {
+        if has_claims {
             // The unpacked directory is a copy, so the release's claim in generation 1 bars it from the bucket.
             let health = || finish(&mut node.command(&["cluster", "health"]));
             until("the claim is found", || health().out.contains("ottla.tier.generations=1,2"));
