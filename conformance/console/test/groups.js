@@ -82,6 +82,7 @@ consoleTest(
     await seek(cluster, 'left.late', 'left', 1)
     const admin = cluster.kafka().admin()
     await admin.connect()
+    await admin.fetchTopicOffsets('left')
     await admin.deleteTopicRecords({ topic: 'left', partitions: [{ partition: 0, offset: '4' }] })
     await admin.disconnect()
     await seek(cluster, 'left.late', 'left', 10)
