@@ -381,7 +381,7 @@ catalogue! {
         QUEUE_RECORDS: Gauge[group, topic, state] = "ottla_queue_records";
         /// Unfinished records with a failed delivery.
         QUEUE_RETRIED: Gauge[group, topic] = "ottla_queue_retried_records";
-        /// Partitions of share groups that have workers and waiting jobs, and finish none. `ottla cluster health` names them.
+        /// Partitions of share groups that have workers and waiting jobs, and finish none. The command ottla cluster health names them.
         QUEUE_STALLED: Gauge[] = "ottla_queue_stalled_partitions";
         /// Like ottla_queue_given_up_total, but only for the partitions that this node has loaded for a worker.
         QUEUE_GIVEN_UP: Gauge[group, topic] = "ottla_queue_given_up_records";

@@ -67,20 +67,15 @@ fn refused_records_are_logged_with_topic_client_and_cause() {
     node.run("topic create keyed -p 1 -c cleanup.policy=compact");
     node.folder.file("lines", "no key\n");
     let address = format!("-b{}", node.node.address);
-    finish(ottla(&node.folder).args([
-        "produce",
-        "keyed",
-        "lines",
-        "-Xclient.id=shipper",
-        &address,
-    ]));
+    finish(ottla(&node.folder).args(["produce", "keyed", "lines", &address]));
     let mut events = std::io::BufRead::lines(node.log)
         .map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
-    drop(node.node);
+    node.node.signal("TERM");
+    assert_eq!(node.node.wait().code, Some(0));
     let event = events.find(|event| event["message"] == "refused the records of a client").unwrap();
     assert_eq!(
         [&event["topic"], &event["client_id"], &event["error"]],
-        ["keyed", "shipper", "INVALID_RECORD"]
+        ["keyed", "ottla", "INVALID_RECORD"]
     );
     assert!(event["cause"].as_str().unwrap().contains("key"), "{event}");
 }
