@@ -3,18 +3,21 @@
 //! A partition's leader checks the queues that it has loaded (`drivers/queues/stalls`). But it loads a queue only at the first
 //! fetch. A worker that hangs in a job still sends heartbeats and never fetches again, so after a restart or a change of leader no
 //! leader knows of it. The group coordinator therefore checks the stored state of the share groups that have members.
+//!
+//! A worker with long jobs serves its partitions in turn, so each of them stands still for a while. That is a problem only if the
+//! group finishes no job anywhere, which a leader learns from the stored state too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_coordinator::ShareStateKey;
 use ottla_coordinator::group::hard::StoredGroup;
+use ottla_coordinator::{ShareStateKey, StateOperation};
 use ottla_env::Env;
-use ottla_protocol::Str;
 use ottla_protocol::messages::DescribeGroupsRequest;
 use ottla_protocol::private_fields::QueueProgress;
+use ottla_protocol::{Str, Uuid};
 use ottla_queue::{QueueCounts, QueueWork, StallClock};
 
 use crate::api::handlers::describe_share_group_offsets::of_own_group;
@@ -26,13 +29,18 @@ const CHECK_PAUSE: Duration = Duration::from_secs(5);
 const GROUPS_MAX: usize = 16;
 
 type StallClocks = BTreeMap<ShareStateKey, StallClock>;
+/// Clocks for all partitions of a topic together, by group and topic id.
+type TopicClocks = BTreeMap<(Str, Uuid), StallClock>;
 
 /// Runs until it is aborted.
 pub(crate) async fn watch_stalls<E: Env>(node: Arc<Node<E>>) {
     let as_leader = async {
+        let mut clocks = TopicClocks::new();
+        let mut waiting = BTreeSet::new();
         loop {
             node.env.sleep(CHECK_PAUSE).await;
-            node.queues.check_stalls();
+            let moving = moving_groups(&node, waiting, &mut clocks).await;
+            waiting = node.queues.check_stalls(moving);
         }
     };
     let as_coordinator = async {
@@ -46,6 +54,49 @@ pub(crate) async fn watch_stalls<E: Env>(node: Arc<Node<E>>) {
     tokio::join!(biased; as_leader, as_coordinator);
 }
 
+/// The groups among `waiting` that still finish jobs of their topic, if other brokers lead some of its partitions.
+async fn moving_groups<E: Env>(
+    node: &Node<E>,
+    waiting: BTreeSet<(Str, Uuid)>,
+    clocks: &mut TopicClocks,
+) -> BTreeSet<Str> {
+    clocks.retain(|key, _| waiting.contains(key));
+    let mut moving = BTreeSet::new();
+    for some in Vec::from_iter(waiting).chunks(GROUPS_MAX) {
+        let sums =
+            join_all(some.iter().map(|(group, id)| finished_elsewhere(node, group, *id))).await;
+        let now_ms = node.partitions.node_wide().now_ms();
+        for (key, finished) in some.iter().zip(sums) {
+            let Some(finished) = finished else { continue };
+            let work = QueueWork { finished, ready: 1, begun: 0 };
+            let clock = clocks.entry(key.clone()).or_insert(StallClock::new(now_ms, work));
+            if clock.sample(now_ms, work, node.queues.lock_ms(&key.0).into()).is_none() {
+                moving.insert(key.0.clone());
+            }
+        }
+    }
+    moving
+}
+
+/// A number that changes when the group finishes a job in a partition of the topic that another broker leads. `None` if there is no
+/// such partition, or if the state of one cannot be read.
+async fn finished_elsewhere<E: Env>(node: &Node<E>, group: &Str, topic_id: Uuid) -> Option<i64> {
+    let image = node.metadata.image();
+    let partitions = image.topics.by_id(topic_id)?.partitions.iter();
+    let elsewhere = partitions.filter(|(_, state)| state.leader != node.identity.node_id);
+    let questions = elsewhere.map(|(index, _)| {
+        let key = ShareStateKey { group: group.clone(), topic_id, partition: *index };
+        (key, StateOperation::Summarize)
+    });
+    let mut sum = None;
+    for answer in node.coordinators.share_state.ask(questions.collect()).await.into_values() {
+        let progress = answer.ok()?.progress;
+        let finished = progress.start_offset.wrapping_add(progress.complete_count.into());
+        sum = Some(finished.wrapping_add(sum.unwrap_or(0)));
+    }
+    sum
+}
+
 /// Samples the stored state of the share groups with members. A partition whose lag is unknown starts over.
 async fn stored_stalls<E: Env>(
     node: &Node<E>,
@@ -53,9 +104,10 @@ async fn stored_stalls<E: Env>(
 ) -> Vec<(ShareStateKey, QueueStall)> {
     let mut earlier = std::mem::take(clocks);
     let mut stalls = Vec::new();
+    let mut moving = BTreeSet::new();
     for groups in groups_with_members(node).await.chunks(GROUPS_MAX) {
         let states = join_all(groups.iter().map(|(group, _)| of_own_group(node, group))).await;
-        let now_ms = i64::try_from(node.env.now().as_millis()).unwrap_or(i64::MAX);
+        let now_ms = node.partitions.node_wide().now_ms();
         for ((group, subscribed), topics) in groups.iter().zip(states) {
             let lock_ms = node.queues.lock_ms(group).into();
             for topic in
@@ -82,11 +134,15 @@ async fn stored_stalls<E: Env>(
                         };
                         stalls.push((key.clone(), stall));
                     }
+                    if clock.has_moved_lately(now_ms) {
+                        moving.insert(group.clone());
+                    }
                     clocks.insert(key, clock);
                 }
             }
         }
     }
+    stalls.iter_mut().for_each(|(key, stall)| stall.holds_up_jobs = !moving.contains(&key.group));
     stalls
 }
 

@@ -28,8 +28,8 @@ const REST_MS: i64 = 180_000;
 const LEAVE_GAP_MIN_MS: i64 = 6_000;
 /// The maximum number of leave requests that are remembered for all groups together.
 const LEAVES_MAX: usize = 2_000;
-const REPEATED_LEAVE_FIX: &str = "This client keeps leaving while its process runs, so it has not polled in time: take fewer \
-                                  records at once, or raise max.poll.interval.ms.";
+const REPEATED_LEAVE_FIX: &str = "This client keeps leaving while its process runs. Unless it unsubscribes, it has not polled \
+                                  in time: take fewer records at once, or raise max.poll.interval.ms.";
 
 #[derive(Debug, Default)]
 pub struct RebalanceHistory {

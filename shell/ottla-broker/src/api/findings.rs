@@ -89,7 +89,7 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     let (stalls, delays): (Vec<_>, Vec<_>) =
         node.queues.stalls().into_iter().partition(|stall| stall.holds_up_jobs);
     add(
-        "queues have workers and waiting jobs, but stand still: check the workers, and see `ottla queue describe`",
+        "queues have workers and waiting jobs, but stand still: check the workers with `ottla queue describe`. If jobs take that long, raise the group's share.record.lock.duration.ms",
         &mut stalls.iter().map(ToString::to_string),
     );
     add(

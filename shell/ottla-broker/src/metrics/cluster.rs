@@ -98,11 +98,8 @@ fn lags<'a>(survey: &'a ClusterSurvey, groups: &'a SurveyedGroups) -> Vec<Consum
             let unread = survey.unread(place, offset);
             let held = partition.bounds.map(|(start, end)| end.saturating_sub(start));
             let removed = |(start, _)| {
-                UnreadRecords::removed(
-                    offset.removed_unread,
-                    offset.finished.or(offset.committed).unwrap_or(start),
-                    start,
-                )
+                let first = offset.committed.unwrap_or(start);
+                UnreadRecords::removed(offset.removed_unread, first, offset.finished, start)
             };
             lags.push(ConsumerLag {
                 group,

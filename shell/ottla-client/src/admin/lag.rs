@@ -76,10 +76,21 @@ impl UnreadRecords {
         combined(ages_ms, i64::max)
     }
 
-    /// The offsets that retention or DeleteRecords has removed before a group committed them. The coordinator has `stored` those
-    /// below the group's `position`. The others are still between that position and the log start offset.
-    pub fn removed(stored: u64, position: i64, log_start: i64) -> i64 {
-        log_start.saturating_sub(position).max(0).saturating_add_unsigned(stored)
+    /// The offsets that retention or DeleteRecords has removed before a group committed or finished them. The coordinator has
+    /// `stored` those below `first`, the group's committed or first unfinished offset. The others are still between that offset and
+    /// the log start offset.
+    ///
+    /// A consumer that has read everything may stand before a transaction's marker, so a single offset does not count. A share
+    /// group has `finished`, its start offset plus the finished records after it. Which of those were removed is unknown until a
+    /// leader loads the queue, so the result is a lower bound.
+    pub fn removed(stored: u64, first: i64, finished: Option<i64>, log_start: i64) -> i64 {
+        let passed = match finished {
+            _ if log_start <= first => 0,
+            Some(finished) => log_start.saturating_sub(finished).max(1),
+            None if log_start == first + 1 => 0,
+            None => log_start.saturating_sub(first),
+        };
+        passed.saturating_add_unsigned(stored)
     }
 }
 
@@ -134,11 +145,8 @@ impl PartitionLag {
     /// the group has moved on, unless its coordinator is Apache Kafka or Ottla before 0.6.0. `None` if it is unknown.
     pub fn removed_unread(&self) -> Option<i64> {
         let log_start = self.log_start?;
-        Some(UnreadRecords::removed(
-            self.stored_removed,
-            self.position().unwrap_or(log_start),
-            log_start,
-        ))
+        let first = self.committed.as_ref().map_or(log_start, |committed| committed.offset);
+        Some(UnreadRecords::removed(self.stored_removed, first, self.finished, log_start))
     }
 
     /// The offsets from the first record that the group has yet to read to the end. Unlike [`PartitionLag::lag`] it is
@@ -241,4 +249,21 @@ fn partitions_of(
         PartitionLag::new(partition, committed, member)
     });
     rows.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::UnreadRecords;
+
+    #[test]
+    fn a_removed_marker_is_no_record_and_a_removed_job_before_finished_ones_is() {
+        assert_eq!(
+            [9, 10, 11, 12].map(|start| UnreadRecords::removed(0, 10, None, start)),
+            [0, 0, 0, 2]
+        );
+        assert_eq!(
+            [0, 50, 95].map(|start| UnreadRecords::removed(0, 0, Some(90), start)),
+            [0, 1, 5]
+        );
+    }
 }

@@ -165,6 +165,38 @@ fn health_names_a_queue_whose_worker_hangs_until_it_goes_on() {
 }
 
 #[test]
+fn a_worker_with_long_jobs_on_several_leaders_is_no_problem() {
+    World::run(5, 3, async |world| {
+        world.create_topic("t", 3).await;
+        let admin = Admin::new(world.client());
+        admin.start_share_group(&GROUP, &"t".into(), 3).await.unwrap();
+        for partition in 0..3 {
+            write(world, partition, 10).await;
+        }
+        let mut worker = worker(world);
+        for _ in 0..8 {
+            finish(&mut worker, 1).await;
+            for _ in 0..5 {
+                world.env.sleep(Duration::from_secs(5)).await;
+                assert_eq!(named(&admin, "stand still").await, [""; 0]);
+            }
+        }
+    });
+}
+
+#[test]
+fn jobs_in_a_partition_that_was_added_without_a_worker_are_backlog() {
+    World::run(6, 1, async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        admin.start_share_group(&GROUP, &"t".into(), 1).await.unwrap();
+        admin.create_partitions(&"t".into(), 2, false).await.unwrap();
+        write(world, 1, 5).await;
+        assert_eq!(surveyed(&admin).await.lag(), Some(5));
+    });
+}
+
+#[test]
 fn health_names_a_client_with_a_producer_for_each_record_until_it_stops() {
     World::run_with(4, 1, &[("ottla.memory.budget", "200000")], async |world| {
         world.create_topic("t", 1).await;

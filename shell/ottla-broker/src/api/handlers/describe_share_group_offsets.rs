@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ottla_coordinator::group::share::command::{ShareGroupAnswer, ShareGroupCommand};
 use ottla_coordinator::share_state::records::StoredShare;
-use ottla_coordinator::{ShareStateKey, StateOperation};
+use ottla_coordinator::{ShareProgress, ShareStateKey, StateOperation};
 use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::MetadataImage;
@@ -92,12 +92,14 @@ async fn describe<E: Env>(
     let image = node.metadata.image();
     let group = asked.group_id;
     check_feature(&image)?;
+    let has_added = wanted.progress && asked.topics.is_none();
     let mut topics = match asked.topics {
         Some(topics) => {
             topics.into_iter().map(|topic| (topic.topic_name, topic.partitions)).collect()
         }
         None => all_topics(node, &image, &group).await?,
     };
+    let added = if has_added { add_new_partitions(&image, &mut topics) } else { Vec::new() };
     // As in Kafka, unknown topics come last.
     topics.sort_by_key(|(name, _)| !image.topics.contains(name));
     let known =
@@ -112,8 +114,15 @@ async fn describe<E: Env>(
     let question = |(topic_id, partition)| {
         (ShareStateKey { group: group.clone(), topic_id, partition }, StateOperation::Summarize)
     };
-    let states =
+    let mut states =
         node.coordinators.share_state.ask(places.into_iter().map(question).collect()).await;
+    for place in added {
+        if let Some(Ok(stored)) = states.get_mut(&place)
+            && !is_counted(stored)
+        {
+            stored.progress = ShareProgress::at(0);
+        }
+    }
     let started =
         states.iter().filter(|(_, state)| wanted.lag && state.as_ref().is_ok_and(is_counted));
     let ends = high_watermarks(node, &image, started.map(|(place, _)| *place).collect()).await;
@@ -159,6 +168,20 @@ async fn describe<E: Env>(
         TopicStarts { topic_name, topic_id, partitions: partitions.collect(), ..Default::default() }
     });
     Ok(topics.collect())
+}
+
+/// Adds the partitions that the group's topics have gained since a worker last ran, and returns them. The group gets its state for
+/// them only with the next heartbeat, and then begins at offset 0. So their records are waiting jobs already.
+fn add_new_partitions(image: &MetadataImage, topics: &mut [(Str, Vec<i32>)]) -> Vec<TopicPlace> {
+    let mut added = Vec::new();
+    for (name, partitions) in topics {
+        let Some(topic) = image.topics.get(name) else { continue };
+        let all = Vec::from_iter(topic.partitions.keys().copied());
+        let new = all.iter().filter(|index| partitions.binary_search(index).is_err());
+        added.extend(new.map(|index| (topic.id, *index)));
+        *partitions = all;
+    }
+    added
 }
 
 fn is_counted(stored: &StoredShare) -> bool {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use ottla_env::Env;
-use ottla_protocol::Str;
+use ottla_protocol::{Str, Uuid};
 use ottla_queue::StallClock;
 
 use super::QueueDriver;
@@ -22,7 +22,7 @@ pub(crate) struct QueueStall {
     pub(crate) for_ms: i64,
     /// The records that are due and unfinished.
     pub(crate) jobs: i64,
-    /// False if workers have begun all of the jobs, or if the group still finishes jobs of other partitions on this node.
+    /// False if workers have begun all of the jobs, or if the group still finishes jobs of other partitions.
     pub(crate) holds_up_jobs: bool,
 }
 
@@ -34,10 +34,11 @@ pub(super) struct KnownStalls {
 }
 
 impl<E: Env> QueueDriver<E> {
-    /// Samples the loaded queues.
-    pub(crate) fn check_stalls(&self) {
+    /// Samples the loaded queues. `moving` has the groups that are known to finish jobs on other leaders. Returns the groups and
+    /// topics with jobs that wait for a worker.
+    pub(crate) fn check_stalls(&self, mut moving: BTreeSet<Str>) -> BTreeSet<(Str, Uuid)> {
         let mut stalls = Vec::new();
-        let mut moving = BTreeSet::new();
+        let mut waiting = BTreeSet::new();
         for queue in self.all() {
             let now_ms = queue.time().monotonic_ms;
             let sampled = queue.step(|state| {
@@ -50,6 +51,9 @@ impl<E: Env> QueueDriver<E> {
             let group = &queue.key.group;
             if has_moved {
                 moving.insert(group.clone());
+            }
+            if work.ready > 0 {
+                waiting.insert((group.clone(), queue.key.topic_id));
             }
             if let Some(for_ms) = stall
                 && self.has_workers(group)
@@ -66,6 +70,7 @@ impl<E: Env> QueueDriver<E> {
         }
         stalls.iter_mut().for_each(|stall| stall.holds_up_jobs &= !moving.contains(&stall.group));
         self.stalls.lock().led = stalls;
+        waiting
     }
 
     /// Sets the stalls that this node has found as a group coordinator: those of queues that no leader has loaded.
