@@ -393,6 +393,11 @@ impl<E: Env> DataDir<E> {
         volume.options.wal_cap_bytes.saturating_sub(volume.wal.file_bytes())
     }
 
+    /// The most bytes that one append may have.
+    pub fn append_bytes_max(&self) -> usize {
+        self.inner.volume.wal.entry_bytes_max()
+    }
+
     /// Number of writes of the write-ahead log since startup, and their total time.
     pub fn writes(&self) -> (u64, Duration) {
         self.inner.volume.wal.writes()

@@ -177,6 +177,11 @@ impl<E: Env> Wal<E> {
         self.with_files(|files| files.adopt(leftover))
     }
 
+    /// The largest payload of an entry.
+    pub(crate) fn entry_bytes_max(&self) -> usize {
+        self.admission.entry_bytes_max
+    }
+
     /// Total size of all files.
     pub(crate) fn file_bytes(&self) -> u64 {
         self.file_facts.total_bytes.load(Ordering::Relaxed)

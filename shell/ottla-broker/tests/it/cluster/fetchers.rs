@@ -106,3 +106,27 @@ fn replicas_that_catch_up_do_not_delay_those_in_sync() {
         until_in_sync(cluster, &mut leader, &BEHIND).await;
     });
 }
+
+/// Goal: a follower catches up although `replica.fetch.max.bytes` is more than its write-ahead log takes in one append.
+#[test]
+fn a_follower_with_a_small_write_ahead_log_copies_a_large_backlog() {
+    Cluster::new(790, &["broker,controller", "broker"]).run(async |cluster| {
+        let settings =
+            [("ottla.wal.size.max", "16777216"), ("replica.fetch.max.bytes", "10485760")];
+        let mut nodes = cluster.start_with(&settings).await;
+        cluster.until_live(&nodes[0], &[1, 2]).await;
+        let mut client = cluster.connect(&nodes[0]).await;
+        assert_eq!(create(&mut client, "t", 1, 2).await.topics[0].error_code, 0);
+        nodes.remove(1).broker.shutdown().await;
+        cluster.kill(1);
+        let records = crate::world::batch(Default::default(), &[&"x".repeat(500_000)]);
+        for _ in 0..10 {
+            assert_eq!(client.produce(9, "t", records.clone()).await.error_code, 0);
+        }
+        cluster.client.sleep(Duration::from_secs(15)).await;
+        cluster.revive(1);
+        let _follower = cluster.try_start(1, &settings).await.unwrap();
+        cluster.client.sleep(Duration::from_secs(10)).await;
+        assert_eq!(metadata(&mut client, &["t"]).await.topics[0].partitions[0].isr_nodes.len(), 2);
+    });
+}

@@ -108,8 +108,12 @@ impl<E: Env> LeaderConnection<E> {
         } else {
             request.replica_id = me.id;
         }
-        let params =
-            FetcherParams { version, partition_max_bytes: settings.replica_fetch_max_bytes };
+        // A partition's records are appended in one piece. If that were too large for a small write-ahead log, each retry would
+        // fetch the same records and fail again.
+        let limits =
+            fetchers.data_dirs.iter().filter_map(|dir| dir.append_bytes_max().try_into().ok());
+        let partition_max_bytes = limits.fold(settings.replica_fetch_max_bytes, i32::min);
+        let params = FetcherParams { version, partition_max_bytes };
         self.session.ask(&mut request, &plan.due, &params);
         let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
         let (response, frame) = connection.call_with_frame(&request, max_wait).await?;
