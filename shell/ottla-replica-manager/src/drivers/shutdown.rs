@@ -5,9 +5,10 @@
 //!
 //! - While this node shuts down, or a majority of the voters has been shut down, acks=1 is treated like acks=all.
 //! - Before the controller moves the leaderships, the in-sync replicas get time to fetch the records that were acknowledged before.
+//!   Those that still lack some leave the ISR. If that is all of them, the partition waits for this node's return.
 //! - While too few replicas are in sync, those that left last stay eligible to lead (KIP-966), although acks=1 goes on without
-//!   them. The leader has the controller withdraw that from them, so the partition waits for this node's return. It does so
-//!   before its own shutdown, and when the quorum is about to end, because no controller is left afterwards.
+//!   them. The leader has the controller withdraw that from them. It does so before its own shutdown, and when the quorum is about
+//!   to end, because no controller is left afterwards.
 //!
 //! Each wait has a limit, because a node must stop in the time that its supervisor allows.
 
@@ -28,8 +29,8 @@ use crate::partition::registry::{HostedPartition, PartitionRegistry};
 const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The longest wait for the controller.
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The longest wait for the eligible leader replicas. One that has just left the ISR may still be fetching.
-const ELIGIBLE_WAIT_MAX: Duration = Duration::from_millis(150);
+/// The last wait before replicas are excluded. One that has just left the ISR may still be fetching.
+const EXCLUSION_WAIT_MAX: Duration = Duration::from_millis(150);
 const CHECK_PAUSE: Duration = Duration::from_millis(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long the voter whose shutdown ends the quorum stays, so that the leaders can still reach a controller. It cannot tell when
@@ -51,7 +52,7 @@ impl<E: Env> ReplicaShutdown<E> {
         self.env.clone().spawn_lasting("quorum shutdown", async move {
             loop {
                 self.registry.node_wide().quorum_ends.notified().await;
-                self.exclude_eligible_replicas().await;
+                self.exclude_lagging_replicas().await;
             }
         })
     }
@@ -59,9 +60,8 @@ impl<E: Env> ReplicaShutdown<E> {
     /// Sees to it that each replica that can be elected has all acknowledged records. Call it before the controlled shutdown.
     pub async fn before_leaving(&self) {
         self.registry.node_wide().is_shutting_down.store(true, Ordering::SeqCst);
-        let mut behind = self.wait_while(FOLLOWERS_WAIT_MAX, is_in_sync_replica_behind).await;
-        behind.extend(self.exclude_eligible_replicas().await);
-        if let Some(example) = behind.first() {
+        self.wait_while(FOLLOWERS_WAIT_MAX, is_in_sync_replica_behind).await;
+        if let Some(example) = self.exclude_lagging_replicas().await.first() {
             tracing::warn!(
                 example = %example.log.id(),
                 "this broker stops although other replicas lack records that it has acknowledged \
@@ -105,23 +105,23 @@ impl<E: Env> ReplicaShutdown<E> {
         }
     }
 
-    /// Keeps the eligible leader replicas that lack acknowledged records from being elected. Returns the partitions for which that
+    /// Keeps the replicas that lack acknowledged records from being elected. Returns the partitions for which that
     /// has failed.
-    async fn exclude_eligible_replicas(&self) -> Partitions<E> {
+    async fn exclude_lagging_replicas(&self) -> Partitions<E> {
         let is_behind =
-            |one: &HostedPartition<E>| is_eligible_replica_behind(one, &self.cluster.image());
-        let mut behind = self.wait_while(ELIGIBLE_WAIT_MAX, is_behind).await;
+            |one: &HostedPartition<E>| is_electable_replica_behind(one, &self.cluster.image());
+        let mut behind = self.wait_while(EXCLUSION_WAIT_MAX, is_behind).await;
         if !behind.is_empty() {
-            let withdrawn = self.withdraw_eligibility(&behind);
-            let _checked_below = self.env.timeout(CONTROLLER_WAIT_MAX, withdrawn).await;
+            let excluded = self.request_exclusion(&behind);
+            let _checked_below = self.env.timeout(CONTROLLER_WAIT_MAX, excluded).await;
             behind.retain(|partition| is_behind(partition));
         }
         behind
     }
 
-    /// Repeats the request until the metadata shows its effect. A controller that does not know the request changes nothing, so the
-    /// caller must limit the time.
-    async fn withdraw_eligibility(&self, led: &[Arc<HostedPartition<E>>]) {
+    /// Repeats the request until the metadata shows its effect. A replica that leaves the ISR may become eligible, which takes a
+    /// second request. A controller of Apache Kafka keeps it eligible, so the caller must limit the time.
+    async fn request_exclusion(&self, led: &[Arc<HostedPartition<E>>]) {
         let me = self.registry.node_wide().me();
         loop {
             let image = self.cluster.image();
@@ -130,12 +130,13 @@ impl<E: Env> ReplicaShutdown<E> {
                 broker_epoch: me.broker_epoch,
                 ..AlterPartitionRequest::default()
             };
-            let behind = led.iter().filter(|one| is_eligible_replica_behind(one, &image));
+            let behind = led.iter().filter(|one| is_electable_replica_behind(one, &image));
             for partition in behind.take(PARTITIONS_MAX) {
                 let topic_id = partition.topic_id();
                 if let Some(state) = image.topics.partition(topic_id, partition.index()) {
                     let field = EligibleReplicasBehind::field();
-                    let change = unchanged_isr(partition.index(), state, field);
+                    let mut change = unchanged_isr(partition.index(), state, field);
+                    change.new_isr_with_epochs.retain(|one| !is_behind(partition, one.broker_id));
                     add_partition(&mut request, topic_id, change);
                 }
             }
@@ -153,17 +154,22 @@ fn is_in_sync_replica_behind<E: Env>(partition: &HostedPartition<E>) -> bool {
     replicated_end.is_some_and(|end| end < partition.acknowledged_end())
 }
 
-fn is_eligible_replica_behind<E: Env>(
+fn is_electable_replica_behind<E: Env>(
     partition: &HostedPartition<E>,
     image: &MetadataImage,
 ) -> bool {
-    let Some(state) = image.topics.partition(partition.topic_id(), partition.index()) else {
-        return false;
-    };
+    image.topics.partition(partition.topic_id(), partition.index()).is_some_and(|state| {
+        let mut electable = state.isr.iter().chain(state.eligible_leader_replicas.iter());
+        electable.any(|id| is_behind(partition, *id))
+    })
+}
+
+/// Whether this node leads, and the in-sync or eligible replica `id` lacks a record that it has acknowledged.
+fn is_behind<E: Env>(partition: &HostedPartition<E>, id: i32) -> bool {
     let is_behind = partition.with_leader(|leader| {
-        // An eligible replica has all committed records, even if it has not fetched in this epoch.
-        let end_of = |id: &i32| leader.position_of(*id).unwrap_or(0).max(leader.high_watermark());
-        state.eligible_leader_replicas.iter().any(|id| end_of(id) < partition.acknowledged_end())
+        // Such a replica has all committed records, even if it has not fetched in this epoch.
+        let end = leader.position_of(id).unwrap_or(0).max(leader.high_watermark());
+        leader.follows(id) && end < partition.acknowledged_end()
     });
     is_behind.unwrap_or(false)
 }

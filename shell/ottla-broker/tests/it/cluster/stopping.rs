@@ -101,6 +101,35 @@ fn a_broker_that_is_out_of_sync_says_so() {
     });
 }
 
+/// Goal: a leader's shutdown never hands its partition to an in-sync replica that lacks acknowledged records. Method: followers
+/// that cannot reach the leader, and a separate controller that all can reach.
+#[test]
+fn a_follower_without_the_acknowledged_records_does_not_lead_next() {
+    for (cut_off, leader) in [(&[1][..], 3), (&[1, 2], -1)] {
+        Cluster::new(731, &["broker", "broker", "broker", "controller"]).run(async |cluster| {
+            let mut nodes = cluster.start_with(&[("min.insync.replicas", "2")]).await;
+            cluster.until_live(&nodes[0], &[1, 2, 3]).await;
+            let mut client = cluster.connect(&nodes[0]).await;
+            let mut request = create_request("t", -1, -1);
+            request.topics[0].assignments = vec![CreatableReplicaAssignment {
+                broker_ids: vec![1, 2, 3],
+                ..Default::default()
+            }];
+            assert_eq!(client.call(7, &request).await.topics[0].error_code, 0);
+            cluster.client.sleep(Duration::from_secs(1)).await;
+            cut_off.iter().for_each(|at| cluster.sim.cut(NAMES[0], NAMES[*at]));
+            let records = batch(BatchOptions::default(), &["v"]);
+            let request = ProduceRequest { acks: 1, ..produce_request("t", records) };
+            let answer = client.call(9, &request).await.responses.remove(0);
+            assert_eq!(answer.partition_responses[0].error_code, 0);
+            nodes.remove(0).broker.shutdown().await;
+            let mut client = cluster.connect(&nodes[1]).await;
+            let topic = metadata(&mut client, &["t"]).await.topics.remove(0);
+            assert_eq!(topic.partitions[0].leader_id, leader);
+        });
+    }
+}
+
 /// Goal: the last of three nodes acknowledges only records that are still there after the other two have started first. With
 /// `min.insync.replicas=1` it goes on, and the partition waits for it. With 2 it rejects acks=1, and the others elect a leader.
 #[test]
