@@ -44,7 +44,9 @@ fn assert_longest(side: &RequestWaits, wait: &str, node: i32) {
 }
 
 async fn write(world: &World, count: usize) {
-    let producer = Producer::new(world.client(), ProducerOptions::default()).unwrap();
+    // An idempotent producer would ask any broker for its id, and a test may have cut that broker off from the controller.
+    let options = ProducerOptions { idempotent: false, ..ProducerOptions::default() };
+    let producer = Producer::new(world.client(), options).unwrap();
     for _ in 0..count {
         producer.send_and_wait(ProducerRecord::new("t", vec![7; 20_000])).await.unwrap();
     }
@@ -63,13 +65,14 @@ async fn read(client: Client<SimEnv>, partition_max_bytes: i32, pause: Duration)
     }
 }
 
-/// The leader of a new topic, and one of its followers.
+/// The leader of a new topic, and one of its followers that is not the active controller.
 async fn replicas(world: &World) -> (i32, i32) {
     world.create_topic("t", 1).await;
     write(world, 1).await;
     let cluster = world.client().topics(&["t".into()], false).await.unwrap();
     let (leader, _) = cluster.leader("t", 0).unwrap();
-    (leader, leader % 3 + 1)
+    let controller = Admin::new(world.client()).describe_quorum().await.unwrap().leader_id;
+    (leader, (1..=3).find(|id| ![leader, controller].contains(id)).unwrap())
 }
 
 #[test]

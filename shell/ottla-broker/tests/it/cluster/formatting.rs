@@ -25,12 +25,8 @@ fn voters_that_have_lost_all_disks_get_another_cluster_id() {
         let lost = cluster.start().await[0].broker.cluster_id().to_owned();
         (0..3).for_each(|at| cluster.kill(at));
         (0..3).for_each(|at| cluster.revive(at));
-        for started in [0, 1, 2].map(|at| cluster.begin(at, &[("log.dirs", "/empty")])) {
-            let started = cluster.client.timeout(FORMING_MAX, started).await;
-            assert_ne!(
-                started.expect("in time").expect("it is up").expect("a start").broker.cluster_id(),
-                lost
-            );
+        for node in cluster.start_with(&[("log.dirs", "/empty")]).await {
+            assert_ne!(node.broker.cluster_id(), lost);
         }
     });
 }
