@@ -262,6 +262,18 @@ and dropped
 }
 
 #[test]
+fn a_reset_includes_a_partition_that_was_added_without_a_worker() {
+    let script = r#"
+        ottla topic create jobs -p 1 >/dev/null
+        ottla queue work jobs --exit -- cat 2>/dev/null
+        ottla topic alter jobs -p 2 >/dev/null
+        echo skipped | ottla produce jobs -p 1
+        ottla queue reset jobs-workers --to end -o jsonl | grep -c '"after":1'
+    "#;
+    prints(script, "1\n");
+}
+
+#[test]
 fn a_new_queue_runs_no_aborted_job_and_group_seek_names_its_reset() {
     let script = r#"
         printf '{"value":"aborted"}\nbad' | ottla produce jobs -i jsonl --transactional-id x 2>/dev/null || true

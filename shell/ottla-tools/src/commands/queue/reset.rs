@@ -51,10 +51,13 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &ResetFlags) -> CommandResul
         return Err(Failure::Other(text));
     }
     let before = admin.share_group_offsets(&name).await?;
-    let partitions = match flags.topics.is_empty() {
-        true => before.keys().cloned().collect(),
-        false => group::named_partitions(&admin, &flags.topics).await?,
-    };
+    let mut topics = flags.topics.clone();
+    if topics.is_empty() {
+        // Take the whole topics, because the group has no offset yet in a partition that was added since a worker last ran.
+        topics.extend(before.keys().map(|one| one.topic.to_string()));
+        topics.dedup();
+    }
+    let partitions = group::named_partitions(&admin, &topics).await?;
     if partitions.is_empty() {
         return Err(Failure::Input(format!(
             "group {} has no offsets: name topics with --topic",
