@@ -26,11 +26,10 @@ pub struct CommittedOffset {
 
 impl CommittedOffset {
     /// The value of `removed_unread` for a commit of `next` that follows this one, while the partition begins at `log_start`.
-    /// A single offset does not count, because a consumer that has read everything may stand before a transaction's marker.
     pub(crate) fn removed_unread_at(&self, next: i64, log_start: i64) -> u64 {
         let passed =
             if self.offset < 0 { 0 } else { next.min(log_start).max(self.offset) - self.offset };
-        self.removed_unread.saturating_add(if passed > 1 { passed.unsigned_abs() } else { 0 })
+        self.removed_unread.saturating_add(passed.unsigned_abs())
     }
 }
 

@@ -80,14 +80,12 @@ impl UnreadRecords {
     /// `stored` those below `first`, the group's committed or first unfinished offset. The others are still between that offset and
     /// the log start offset.
     ///
-    /// A consumer that has read everything may stand before a transaction's marker, so a single offset does not count. A share
-    /// group has `finished`, its start offset plus the finished records after it. Which of those were removed is unknown until a
+    /// A share group has `finished`, its start offset plus the finished records after it. Which of those were removed is unknown until a
     /// leader loads the queue, so the result is a lower bound.
     pub fn removed(stored: u64, first: i64, finished: Option<i64>, log_start: i64) -> i64 {
         let passed = match finished {
             _ if log_start <= first => 0,
             Some(finished) => log_start.saturating_sub(finished).max(1),
-            None if log_start == first + 1 => 0,
             None => log_start.saturating_sub(first),
         };
         passed.saturating_add_unsigned(stored)
@@ -256,10 +254,10 @@ mod tests {
     use super::UnreadRecords;
 
     #[test]
-    fn a_removed_marker_is_no_record_and_a_removed_job_before_finished_ones_is() {
+    fn a_single_removed_record_counts_also_before_finished_jobs() {
         assert_eq!(
             [9, 10, 11, 12].map(|start| UnreadRecords::removed(0, 10, None, start)),
-            [0, 0, 0, 2]
+            [0, 0, 1, 2]
         );
         assert_eq!(
             [0, 50, 95].map(|start| UnreadRecords::removed(0, 0, Some(90), start)),
