@@ -5,7 +5,8 @@
 //!
 //! - While this node shuts down, or a majority of the voters has been shut down, acks=1 is treated like acks=all.
 //! - Before the controller moves the leaderships, the in-sync replicas get time to fetch the records that were acknowledged before.
-//!   Those that still lack some leave the ISR. If that is all of them, the partition waits for this node's return.
+//!   Those that still lack some leave the ISR, except the one with the most records: without it, a restart would take the
+//!   partition offline for all of its clients.
 //! - While too few replicas are in sync, those that left last stay eligible to lead (KIP-966), although acks=1 goes on without
 //!   them. The leader has the controller withdraw that from them. It does so before its own shutdown, and when the quorum is about
 //!   to end, because no controller is left afterwards.
@@ -25,8 +26,10 @@ use super::isr::{PARTITIONS_MAX, add_partition, unchanged_isr};
 use crate::host::HostCluster;
 use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
-/// The longest wait for the in-sync replicas.
-const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The longest wait for the in-sync replicas. It leaves time for the other steps within the 10 s of `docker stop`.
+const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(6);
+/// A wait ends early if no follower has advanced for this time.
+const IDLE_MAX: Duration = Duration::from_secs(2);
 /// The longest wait for the controller.
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The last wait before replicas are excluded. One that has just left the ISR may still be fetching.
@@ -61,7 +64,9 @@ impl<E: Env> ReplicaShutdown<E> {
     pub async fn before_leaving(&self) {
         self.registry.node_wide().is_shutting_down.store(true, Ordering::SeqCst);
         self.wait_while(FOLLOWERS_WAIT_MAX, is_in_sync_replica_behind).await;
-        if let Some(example) = self.exclude_lagging_replicas().await.first() {
+        let mut behind = self.exclude_lagging_replicas().await;
+        behind.extend(self.wait_while(Duration::ZERO, is_in_sync_replica_behind).await);
+        if let Some(example) = behind.first() {
             tracing::warn!(
                 example = %example.log.id(),
                 "this broker stops although other replicas lack records that it has acknowledged \
@@ -96,9 +101,15 @@ impl<E: Env> ReplicaShutdown<E> {
             behind.extend(topic.partitions().filter(|one| one.acknowledged_end() > 0).cloned());
         }
         let deadline = self.env.now() + limit;
+        let mut last_lag = None;
+        let mut advanced_at = self.env.now();
         loop {
             behind.retain(|partition| is_behind(partition));
-            if behind.is_empty() || self.env.now() >= deadline {
+            let lag = behind.iter().map(|one| lag_of_followers(one)).fold(0, i64::saturating_add);
+            if last_lag.replace(lag) != Some(lag) {
+                advanced_at = self.env.now();
+            }
+            if behind.is_empty() || self.env.now() >= deadline.min(advanced_at + IDLE_MAX) {
                 return behind;
             }
             self.env.sleep(CHECK_PAUSE).await;
@@ -109,7 +120,7 @@ impl<E: Env> ReplicaShutdown<E> {
     /// has failed.
     async fn exclude_lagging_replicas(&self) -> Partitions<E> {
         let is_behind =
-            |one: &HostedPartition<E>| is_electable_replica_behind(one, &self.cluster.image());
+            |one: &HostedPartition<E>| !lagging_replicas(one, &self.cluster.image()).is_empty();
         let mut behind = self.wait_while(EXCLUSION_WAIT_MAX, is_behind).await;
         if !behind.is_empty() {
             let excluded = self.request_exclusion(&behind);
@@ -130,13 +141,14 @@ impl<E: Env> ReplicaShutdown<E> {
                 broker_epoch: me.broker_epoch,
                 ..AlterPartitionRequest::default()
             };
-            let behind = led.iter().filter(|one| is_electable_replica_behind(one, &image));
+            let behind = led.iter().filter(|one| !lagging_replicas(one, &image).is_empty());
             for partition in behind.take(PARTITIONS_MAX) {
                 let topic_id = partition.topic_id();
                 if let Some(state) = image.topics.partition(topic_id, partition.index()) {
                     let field = EligibleReplicasBehind::field();
                     let mut change = unchanged_isr(partition.index(), state, field);
-                    change.new_isr_with_epochs.retain(|one| !is_behind(partition, one.broker_id));
+                    let lagging = lagging_replicas(partition, &image);
+                    change.new_isr_with_epochs.retain(|one| !lagging.contains(&one.broker_id));
                     add_partition(&mut request, topic_id, change);
                 }
             }
@@ -154,22 +166,30 @@ fn is_in_sync_replica_behind<E: Env>(partition: &HostedPartition<E>) -> bool {
     replicated_end.is_some_and(|end| end < partition.acknowledged_end())
 }
 
-fn is_electable_replica_behind<E: Env>(
-    partition: &HostedPartition<E>,
-    image: &MetadataImage,
-) -> bool {
-    image.topics.partition(partition.topic_id(), partition.index()).is_some_and(|state| {
-        let mut electable = state.isr.iter().chain(state.eligible_leader_replicas.iter());
-        electable.any(|id| is_behind(partition, *id))
-    })
+/// The acknowledged records that the followers lack, added up.
+fn lag_of_followers<E: Env>(partition: &HostedPartition<E>) -> i64 {
+    let end = partition.acknowledged_end();
+    let lag = partition.with_leader(|leader| {
+        let lag_of = |id| (end - leader.position_of(id).unwrap_or(0)).max(0);
+        leader.followers().map(lag_of).fold(0, i64::saturating_add)
+    });
+    lag.unwrap_or(0)
 }
 
-/// Whether this node leads, and the in-sync or eligible replica `id` lacks a record that it has acknowledged.
-fn is_behind<E: Env>(partition: &HostedPartition<E>, id: i32) -> bool {
-    let is_behind = partition.with_leader(|leader| {
+/// The in-sync and eligible replicas that must not lead next: those that lack acknowledged records. If all followers in the ISR lack
+/// some, only those that lack more than the best of them. Empty unless this node leads.
+fn lagging_replicas<E: Env>(partition: &HostedPartition<E>, image: &MetadataImage) -> Vec<i32> {
+    let Some(state) = image.topics.partition(partition.topic_id(), partition.index()) else {
+        return Vec::new();
+    };
+    let lagging = partition.with_leader(|leader| {
         // Such a replica has all committed records, even if it has not fetched in this epoch.
-        let end = leader.position_of(id).unwrap_or(0).max(leader.high_watermark());
-        leader.follows(id) && end < partition.acknowledged_end()
+        let end_of = |id: i32| leader.position_of(id).unwrap_or(0).max(leader.high_watermark());
+        let in_sync = || state.isr.iter().copied().filter(|id| leader.follows(*id));
+        let best_end = in_sync().map(end_of).max().unwrap_or(i64::MAX);
+        let needed_end = partition.acknowledged_end().min(best_end);
+        let electable = in_sync().chain(state.eligible_leader_replicas.iter().copied());
+        electable.filter(|id| end_of(*id) < needed_end).collect()
     });
-    is_behind.unwrap_or(false)
+    lagging.unwrap_or_default()
 }
