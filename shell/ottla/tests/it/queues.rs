@@ -264,7 +264,6 @@ and dropped
 #[test]
 fn a_reset_includes_a_partition_that_was_added_without_a_worker() {
     let script = r#"
-        ottla topic create jobs -p 1 >/dev/null
         ottla queue work jobs --exit -- cat 2>/dev/null
         ottla topic alter jobs -p 2 >/dev/null
         echo skipped | ottla produce jobs -p 1
