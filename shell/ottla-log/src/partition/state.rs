@@ -111,7 +111,9 @@ impl LogState {
         state.role.replicated = record.replicated;
         state.role.copying = record.copying;
         state.role.purged_end = record.log_end;
-        if record.high_watermark == record.local_log_start {
+        // An imported folder may come without a high watermark, and its log has no WAL entry before it has met a leader. Any other
+        // log knows its high watermark, even if none of its records is committed yet.
+        if record.high_watermark == record.local_log_start && record.applied_lsn == 0 {
             state.role.presumed_commit = record.log_end;
         }
         // Without followers, all records on this disk are committed. This includes appends that were not yet

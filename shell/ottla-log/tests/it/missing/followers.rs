@@ -152,6 +152,19 @@ fn oldest_files_come_back_with_their_leader_epochs() {
 }
 
 #[test]
+fn a_restart_does_not_make_the_first_records_of_a_log_count_as_committed() {
+    let node = follower(&[]);
+    node.log().restart_at(30).unwrap();
+    node.log().lead(0).unwrap();
+    node.write(30..32);
+    let node = Node::start(&node.stop(Stop::InOrder));
+    assert_eq!((node.log().offsets().high_watermark, node.log().offsets().log_end), (30, 32));
+    node.log().follow(1);
+    node.log().truncate_following(1, 30).unwrap();
+    assert_eq!(aside(&node), []);
+}
+
+#[test]
 fn a_replica_in_doubt_sets_its_tail_aside_after_a_move() {
     let node = follower(&[]);
     node.log().presume_committed(LogDoubt::Unknown);
