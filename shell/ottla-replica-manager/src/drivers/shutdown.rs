@@ -28,7 +28,7 @@ use crate::partition::registry::{HostedPartition, PartitionRegistry};
 
 /// The longest wait for the in-sync replicas. It leaves time for the other steps within the 10 s of `docker stop`.
 const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(6);
-/// A wait ends early if no follower has advanced for this time.
+/// A wait ends early if no follower has advanced for this time, and each partition has a successor with all its records.
 const IDLE_MAX: Duration = Duration::from_secs(2);
 /// The longest wait for the controller.
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -109,7 +109,10 @@ impl<E: Env> ReplicaShutdown<E> {
             if last_lag.replace(lag) != Some(lag) {
                 advanced_at = self.env.now();
             }
-            if behind.is_empty() || self.env.now() >= deadline.min(advanced_at + IDLE_MAX) {
+            let image = self.cluster.image();
+            let may_end_early = self.env.now() >= advanced_at + IDLE_MAX
+                && behind.iter().all(|partition| has_complete_successor(partition, &image));
+            if behind.is_empty() || may_end_early || self.env.now() >= deadline {
                 return behind;
             }
             self.env.sleep(CHECK_PAUSE).await;
@@ -164,6 +167,16 @@ impl<E: Env> ReplicaShutdown<E> {
 fn is_in_sync_replica_behind<E: Env>(partition: &HostedPartition<E>) -> bool {
     let replicated_end = partition.with_leader(|leader| leader.replicated_end());
     replicated_end.is_some_and(|end| end < partition.acknowledged_end())
+}
+
+/// Whether a follower in the ISR has all acknowledged records.
+fn has_complete_successor<E: Env>(partition: &HostedPartition<E>, image: &MetadataImage) -> bool {
+    let state = image.topics.partition(partition.topic_id(), partition.index());
+    let mut in_sync = state.iter().flat_map(|state| state.isr.iter().copied());
+    let end = Some(partition.acknowledged_end());
+    partition
+        .with_leader(|leader| in_sync.any(|id| leader.follows(id) && leader.position_of(id) >= end))
+        .unwrap_or(true)
 }
 
 /// The acknowledged records that the followers lack, added up.

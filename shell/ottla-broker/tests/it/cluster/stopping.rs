@@ -130,6 +130,41 @@ fn a_follower_without_the_acknowledged_records_does_not_lead_next() {
     }
 }
 
+/// Goal: a leader that shuts down waits for its only follower, even if that one stands still for most of the wait.
+#[test]
+fn a_shutdown_waits_for_the_only_follower_during_its_pause() {
+    Cluster::new(732, &["broker", "broker", "controller"]).run(async |cluster| {
+        let mut nodes = cluster.start().await;
+        cluster.until_live(&nodes[0], &[1, 2]).await;
+        let mut client = cluster.connect(&nodes[0]).await;
+        let mut request = create_request("t", -1, -1);
+        request.topics[0].assignments =
+            vec![CreatableReplicaAssignment { broker_ids: vec![1, 2], ..Default::default() }];
+        assert_eq!(client.call(7, &request).await.topics[0].error_code, 0);
+        cluster.client.sleep(Duration::from_secs(1)).await;
+        let write = || ProduceRequest {
+            acks: 1,
+            ..produce_request("t", batch(BatchOptions::default(), &["v"]))
+        };
+        cluster.set_paused(1, true);
+        // The follower's open fetch may still get the first record, but not the second.
+        for _ in 0..2 {
+            let answer = client.call(9, &write()).await.responses.remove(0);
+            assert_eq!(answer.partition_responses[0].error_code, 0);
+        }
+        let resume = async {
+            cluster.client.sleep(Duration::from_secs(4)).await;
+            cluster.set_paused(1, false);
+        };
+        tokio::join!(biased; nodes.remove(0).broker.shutdown(), resume);
+        cluster.client.sleep(Duration::from_secs(1)).await;
+        let mut client = cluster.connect(&nodes[0]).await;
+        let answer =
+            client.call(9, &write()).await.responses.remove(0).partition_responses.remove(0);
+        assert_eq!((answer.error_code, answer.base_offset), (0, 2));
+    });
+}
+
 /// Goal: the last of three nodes acknowledges only records that are still there after the other two have started first. With
 /// `min.insync.replicas=1` it goes on, and the partition waits for it. With 2 it rejects acks=1, and the others elect a leader.
 #[test]
