@@ -134,7 +134,7 @@ groups:
       - alert: OttlaConsumerNeverCommits
         expr: >-
           max by (kafka_cluster, consumergroup, topic) (delta(ottla_consumergroup_uncommitted_records_sum[30m])) > 0
-          and max by (kafka_cluster, consumergroup, topic) (ottla_consumergroup_uncommitted_records_sum) > 0
+          and max by (kafka_cluster, consumergroup, topic) (max_over_time(ottla_consumergroup_uncommitted_records_sum[5m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -68,6 +68,13 @@ impl ShareSessionTable {
         self.sessions.range(first..).next().is_some_and(|(key, _)| key.group == *group)
     }
 
+    /// Whether a session of the group fetches from the partition.
+    pub fn has_partition(&self, group: &Str, partition: SessionPartition) -> bool {
+        let first = ShareSessionKey { group: group.clone(), member: Str::default() };
+        let mut sessions = self.sessions.range(first..).take_while(|(key, _)| key.group == *group);
+        sessions.any(|(_, session)| session.is_owed.contains_key(&partition))
+    }
+
     /// Opens a session for a request with epoch 0, if there are fewer than `sessions_max`. If it replaces an existing session of
     /// the member, it inherits that session's locks.
     ///

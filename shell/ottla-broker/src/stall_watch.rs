@@ -40,7 +40,7 @@ pub(crate) async fn watch_stalls<E: Env>(node: Arc<Node<E>>) {
         loop {
             node.env.sleep(CHECK_PAUSE).await;
             let moving = moving_groups(&node, waiting, &mut clocks).await;
-            waiting = node.queues.check_stalls(moving);
+            waiting = node.queues.check_stalls(node.partitions.node_wide().now_ms(), moving);
         }
     };
     let as_coordinator = async {

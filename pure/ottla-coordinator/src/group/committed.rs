@@ -26,7 +26,11 @@ pub struct CommittedOffset {
 
 impl CommittedOffset {
     /// The value of `removed_unread` for a commit of `next` that follows this one, while the partition begins at `log_start`.
+    ///
+    /// A negative commit gives up the group's position, and so passes all removed records. kafkajs commits -1 or -2 when its offset
+    /// is out of range.
     pub(crate) fn removed_unread_at(&self, next: i64, log_start: i64) -> u64 {
+        let next = if next < 0 { log_start } else { next };
         let passed =
             if self.offset < 0 { 0 } else { next.min(log_start).max(self.offset) - self.offset };
         self.removed_unread.saturating_add(passed.unsigned_abs())

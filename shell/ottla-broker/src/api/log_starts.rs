@@ -33,7 +33,12 @@ pub(super) async fn of_commit<E: Env>(
                 let Some(previous) = committed.get(&request.group_id, &topic.name, index) else {
                     continue;
                 };
-                let step = partition.committed_offset.saturating_sub(previous.offset);
+                let step = match partition.committed_offset {
+                    _ if previous.offset < 0 => continue,
+                    // The group gives up its position, so the commit may pass any number of records.
+                    ..0 => i64::MAX,
+                    next => next - previous.offset,
+                };
                 let state = image.topics.partition(topic.topic_id, index);
                 let is_in_sync =
                     state.is_some_and(|state| state.isr.contains(&node.identity.node_id));

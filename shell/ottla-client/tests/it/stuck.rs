@@ -165,6 +165,67 @@ fn health_names_a_queue_whose_worker_hangs_until_it_goes_on() {
 }
 
 #[test]
+fn health_names_a_queue_whose_worker_is_restarted_during_each_job() {
+    World::run(7, 1, async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        admin.start_share_group(&GROUP, &"t".into(), 1).await.unwrap();
+        write(world, 0, 5).await;
+        let mut found = Vec::new();
+        for _ in 0..4 {
+            let mut worker = worker(world);
+            assert_eq!(worker.poll_up_to(1, MINUTE).await.unwrap().len(), 1);
+            world.env.sleep(Duration::from_secs(20)).await;
+            found = named(&admin, "stand still").await;
+            worker.close().await;
+            world.env.sleep(Duration::from_secs(5)).await;
+        }
+        assert_eq!(found, ["t-0 of g"]);
+    });
+}
+
+#[test]
+fn a_worker_of_another_topic_is_no_worker_of_a_queue() {
+    World::run(8, 1, async |world| {
+        let admin = Admin::new(world.client());
+        for topic in ["t", "u"] {
+            world.create_topic(topic, 1).await;
+            admin.start_share_group(&GROUP, &topic.into(), 1).await.unwrap();
+        }
+        let mut other = worker(world);
+        other.subscribe(["u"]);
+        assert_eq!(other.poll_up_to(1, MINUTE / 4).await.unwrap().len(), 0);
+        write(world, 0, 5).await;
+        let mut worker = worker(world);
+        finish(&mut worker, 1).await;
+        worker.close().await;
+        world.env.sleep(2 * MINUTE).await;
+        assert_eq!(named(&admin, "stand still").await, [""; 0]);
+    });
+}
+
+/// kafkajs commits -2 or -1 when its offset is out of range.
+#[test]
+fn a_negative_commit_keeps_the_count_of_removed_records() {
+    World::run(9, 1, async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        let partition = TopicPartition::new("t", 0);
+        write(world, 0, 10).await;
+        admin.set_group_offsets(&GROUP, &[(partition.clone(), 2)].into()).await.unwrap();
+        admin.delete_records(&partition, 7).await.unwrap();
+        for offset in [-2, -1, 10] {
+            admin.set_group_offsets(&GROUP, &[(partition.clone(), offset)].into()).await.unwrap();
+            let described = admin.describe_group(&GROUP).await.unwrap();
+            let described = admin.survey_described(&[described]).await.unwrap().groups.remove(0);
+            for group in [surveyed(&admin).await, described] {
+                assert_eq!(group.removed_unread(), Some(5), "after a commit of {offset}");
+            }
+        }
+    });
+}
+
+#[test]
 fn a_worker_with_long_jobs_on_several_leaders_is_no_problem() {
     World::run(5, 3, async |world| {
         world.create_topic("t", 3).await;

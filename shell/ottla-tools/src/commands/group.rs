@@ -245,8 +245,7 @@ async fn describe_consumers(
 
 fn described_text(kind: &str, described: &GroupDescription, group: &GroupOverview) -> String {
     let rows = &group.partitions;
-    let total = if rows.is_empty() { Some(0) } else { group.lag() };
-    let total = total.map_or("unknown".to_owned(), |lag| lag.to_string());
+    let total = group.lag().map_or("unknown".to_owned(), |lag| lag.to_string());
     let protocol = output::escape_control(if described.protocol.is_empty() {
         "-"
     } else {

@@ -13,7 +13,7 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_queue::{
     AckRange, LockHolder, QueueCounts, QueueRefusal, QueueRules, QueueTime, QueueTotals,
-    SharedQueue, StallClock,
+    SharedQueue,
 };
 use ottla_replica_manager::HostedPartition;
 use parking_lot::Mutex;
@@ -59,8 +59,6 @@ pub(super) struct LedState {
     /// A fetch is reading the log. It wakes the next fetch when it is done.
     pub(super) is_read: bool,
     pub(super) task: TaskWaits,
-    /// `None` before the first check for stalls.
-    pub(super) stall_clock: Option<StallClock>,
     /// The error, while dead-letter records cannot be written.
     pub(super) dead_letter_fault: Option<String>,
     tracked: TrackedShare,
@@ -158,7 +156,6 @@ impl<E: Env> LedQueue<E> {
             unwritten: Vec::new(),
             is_read: false,
             task: TaskWaits::default(),
-            stall_clock: None,
             dead_letter_fault: None,
             tracked: TrackedShare { own: 0, node: tracked },
             ahead_bytes: TrackedShare { own: 0, node: ahead_bytes },

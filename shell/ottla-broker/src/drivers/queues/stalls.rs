@@ -3,9 +3,10 @@
 //!
 //! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_coordinator::ShareStateKey;
 use ottla_env::Env;
 use ottla_protocol::{Str, Uuid};
 use ottla_queue::StallClock;
@@ -31,32 +32,44 @@ pub(crate) struct QueueStall {
 pub(super) struct KnownStalls {
     led: Vec<QueueStall>,
     unfetched: Vec<QueueStall>,
+    /// The clock of each queue, with the time of its last sample.
+    clocks: BTreeMap<ShareStateKey, (StallClock, i64)>,
 }
+
+/// A queue is unloaded when its last worker disconnects. Its clock lasts this much longer, or else a worker that is killed and
+/// restarted during each job would never be reported.
+const CLOCK_KEPT_MS: i64 = 60_000;
 
 impl<E: Env> QueueDriver<E> {
     /// Samples the loaded queues. `moving` has the groups that are known to finish jobs on other leaders. Returns the groups and
     /// topics with jobs that wait for a worker.
-    pub(crate) fn check_stalls(&self, mut moving: BTreeSet<Str>) -> BTreeSet<(Str, Uuid)> {
+    pub(crate) fn check_stalls(
+        &self,
+        now_ms: i64,
+        mut moving: BTreeSet<Str>,
+    ) -> BTreeSet<(Str, Uuid)> {
         let mut stalls = Vec::new();
         let mut waiting = BTreeSet::new();
+        let mut clocks = std::mem::take(&mut self.stalls.lock().clocks);
+        clocks.retain(|_, (_, sampled_ms)| now_ms - *sampled_ms < CLOCK_KEPT_MS);
         for queue in self.all() {
-            let now_ms = queue.time().monotonic_ms;
             let sampled = queue.step(|state| {
-                let work = state.machine.as_ref()?.work(state.upper);
-                let clock = state.stall_clock.get_or_insert(StallClock::new(now_ms, work));
-                let stall = clock.sample(now_ms, work, state.settings.rules.lock_ms);
-                Some((work, stall, clock.has_moved_lately(now_ms)))
+                Some((state.machine.as_ref()?.work(state.upper), state.settings.rules.lock_ms))
             });
-            let Some((work, stall, has_moved)) = sampled else { continue };
+            let Some((work, lock_ms)) = sampled else { continue };
+            let (clock, sampled_ms) =
+                clocks.entry(queue.key.clone()).or_insert((StallClock::new(now_ms, work), now_ms));
+            *sampled_ms = now_ms;
+            let stall = clock.sample(now_ms, work, lock_ms);
             let group = &queue.key.group;
-            if has_moved {
+            if clock.has_moved_lately(now_ms) {
                 moving.insert(group.clone());
             }
             if work.ready > 0 {
                 waiting.insert((group.clone(), queue.key.topic_id));
             }
             if let Some(for_ms) = stall
-                && self.has_workers(group)
+                && self.has_workers(&queue.key)
             {
                 stalls.push(QueueStall {
                     group: group.clone(),
@@ -69,7 +82,9 @@ impl<E: Env> QueueDriver<E> {
             }
         }
         stalls.iter_mut().for_each(|stall| stall.holds_up_jobs &= !moving.contains(&stall.group));
-        self.stalls.lock().led = stalls;
+        let known = &mut *self.stalls.lock();
+        known.led = stalls;
+        known.clocks = clocks;
         waiting
     }
 
@@ -79,14 +94,14 @@ impl<E: Env> QueueDriver<E> {
     }
 
     pub(crate) fn stalls(&self) -> Vec<QueueStall> {
-        let KnownStalls { led, unfetched } = &*self.stalls.lock();
+        let KnownStalls { led, unfetched, .. } = &*self.stalls.lock();
         [led.as_slice(), unfetched].concat()
     }
 
     /// A worker over HTTP has no session. It counts for as long as the locks of its last call can last.
-    fn has_workers(&self, group: &Str) -> bool {
+    fn has_workers(&self, ShareStateKey { group, topic_id, partition }: &ShareStateKey) -> bool {
         let table = self.table.lock();
-        table.sessions.has_group(group)
+        table.sessions.has_partition(group, (*topic_id, *partition))
             || table.leased.get(group).is_some_and(|until| self.env.now() + LINGER < *until)
     }
 }

@@ -234,17 +234,10 @@ impl SurveyedGroup {
         topic: &Str,
         offsets: impl Iterator<Item = (i32, i64, u64)>,
     ) {
-        let committed =
-            offsets.filter(|(_, offset, _)| *offset >= 0).map(|(index, offset, removed_unread)| {
-                (
-                    index,
-                    SurveyedOffset {
-                        committed: Some(offset),
-                        removed_unread,
-                        ..Default::default()
-                    },
-                )
-            });
+        let committed = offsets.map(|(index, offset, removed_unread)| {
+            let committed = (offset >= 0).then_some(offset);
+            (index, SurveyedOffset { committed, removed_unread, ..Default::default() })
+        });
         self.offsets.extend(survey.placed(topic, committed));
     }
 

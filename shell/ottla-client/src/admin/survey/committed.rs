@@ -28,7 +28,8 @@ impl<E: Env> Admin<E> {
         }
     }
 
-    /// Adds only the stored counts of removed records, to partitions that have their offsets already.
+    /// Adds only the stored counts of removed records, to groups that have their offsets already. A partition is missing there if
+    /// its last commit was negative.
     pub(super) async fn add_removed(&self, survey: &mut GroupSurvey) {
         let requests = survey.requests(|_| true, offsets_request);
         for (_, answer) in self.round(requests, &mut survey.failed).await {
@@ -39,12 +40,14 @@ impl<E: Env> Admin<E> {
                 for topic in &found.topics {
                     for one in &topic.partitions {
                         let partition = TopicPartition::new(&topic.name, one.partition_index);
-                        if let Ok(at) =
-                            group.partitions.binary_search_by(|row| row.partition.cmp(&partition))
-                        {
-                            group.partitions[at].stored_removed =
-                                RemovedUnread::among(&one.unknown_tagged_fields).unwrap_or(0);
-                        }
+                        let rows = &mut group.partitions;
+                        let found = rows.binary_search_by(|row| row.partition.cmp(&partition));
+                        let at = found.unwrap_or_else(|at| {
+                            rows.insert(at, PartitionLag::new(partition, None, None));
+                            at
+                        });
+                        rows[at].stored_removed =
+                            RemovedUnread::among(&one.unknown_tagged_fields).unwrap_or(0);
                     }
                 }
             }
@@ -78,15 +81,14 @@ impl GroupSurvey {
         for found in answer.groups {
             let Some(group) = self.answered(&found.group_id, found.error_code) else { continue };
             for topic in found.topics {
-                let known = topic.partitions.into_iter().filter(|one| one.committed_offset >= 0);
-                group.partitions.extend(known.map(|one| {
-                    let committed = Committed {
+                group.partitions.extend(topic.partitions.into_iter().map(|one| {
+                    let committed = (one.committed_offset >= 0).then(|| Committed {
                         offset: one.committed_offset,
                         leader_epoch: one.committed_leader_epoch,
                         metadata: one.metadata.unwrap_or_default(),
-                    };
+                    });
                     let partition = TopicPartition::new(&topic.name, one.partition_index);
-                    let mut row = PartitionLag::new(partition, Some(committed), None);
+                    let mut row = PartitionLag::new(partition, committed, None);
                     row.stored_removed =
                         RemovedUnread::among(&one.unknown_tagged_fields).unwrap_or(0);
                     row

@@ -187,6 +187,12 @@ impl QueueReport {
         rows.binary_search_by(|row| row.partition.cmp(partition)).ok().map(|at| &rows[at])
     }
 
+    /// All partitions of the queue. One that was added to its topic has no stored offset until a worker has joined.
+    fn partitions(&self) -> BTreeMap<&TopicPartition, Option<&ShareGroupOffset>> {
+        let surveyed = self.backlog.partitions.iter().map(|row| &row.partition);
+        self.offsets.keys().chain(surveyed).map(|one| (one, self.offsets.get(one))).collect()
+    }
+
     fn members_by_partition(&self) -> BTreeMap<&TopicPartition, usize> {
         let mut counts = BTreeMap::new();
         for partition in self.group.members.iter().flat_map(|member| &member.assignment) {
@@ -224,9 +230,9 @@ impl QueueReport {
             }
         };
         let counts = self.members_by_partition();
-        let partitions = self.offsets.iter().map(|(one, offset)| {
+        let partitions = self.partitions().into_iter().map(|(one, offset)| {
             let members = counts.get(one).unwrap_or(&0).to_string();
-            let start = number(offset.start);
+            let start = number(offset.and_then(|offset| offset.start));
             let lag = number(self.row(one).and_then(PartitionLag::unread));
             let [held, waiting, retried] =
                 [0, 1, 2].map(|at| number(self.live.get(one).map(|live| live[at])));
@@ -258,20 +264,20 @@ impl QueueReport {
 
     pub(in super::super) fn json(&self) -> Value {
         let counts = self.members_by_partition();
-        let partitions = self.offsets.iter().map(|(one, offset)| {
+        let partitions = self.partitions().into_iter().map(|(one, offset)| {
             let [held, waiting, retried] =
                 [0, 1, 2].map(|at| self.live.get(one).map(|live| live[at]));
             json!({
                 "topic": &*one.topic,
                 "partition": one.partition,
-                "start_offset": offset.start,
+                "start_offset": offset.and_then(|offset| offset.start),
                 "unfinished": self.row(one).and_then(PartitionLag::unread),
                 "oldest_seconds": seconds(self.row(one).and_then(|row| row.behind_ms)),
                 "removed_unread": self.row(one).and_then(PartitionLag::removed_unread),
                 "held": held,
                 "waiting": waiting,
                 "retried": retried,
-                "given_up": offset.given_up,
+                "given_up": offset.and_then(|offset| offset.given_up),
                 "members": counts.get(one).unwrap_or(&0),
             })
         });
