@@ -35,6 +35,8 @@ def verdicts(results: Results) -> Iterator[str]:
         yield from verdict(f"{name} / Kafka's", of(name) / of(name, "K"), ">=", least)
     limit = of("backlog.produce_cpu_s_per_gb", "L") + of("backlog.cached_cpu_s_per_gb", "L")
     yield from verdict("backlog.both_cpu_s_per_gb / the limit's", of("backlog.both_cpu_s_per_gb") / limit, "<=", 1.4)
+    for name in "awaited.cpu_us", "awaited_3.cpu_us", "lean_send.send_us", "lean_send_3.send_us":
+        yield from verdict(f"{name} / the limit's", of(name) / of(name, "L"), "<=", 1.5)
     for key in "mib", "files":
         yield from verdict(f"soak.{key} at the end / after two thirds", of(f"soak.{key}_6") / of(f"soak.{key}_4"), "<=", 1.1)
     for name, goal in AT_MOST.items():

@@ -13,6 +13,7 @@ import loads
 import messaging
 import retention
 import scale
+import sends
 import throughput
 from brokers import Cluster
 from clients import Clients, Figures
@@ -61,6 +62,12 @@ def load_steps(nodes: str, cell: str, measure: Callable[[Clients, Cluster], Figu
     return [Step(nodes, cell, measure, "K", seconds / 2, counts=False), *[Step(nodes, cell, measure, "KO", seconds)] * LOAD_ROUNDS]
 
 
+def send_steps(nodes: str, suffix: str, count: int) -> list[Step]:
+    return [Step(nodes, f"awaited{suffix}", functools.partial(sends.limit, nodes=count, pause_us=sends.KAFKAJS_PAUSE_US), "L", 5),
+            Step(nodes, f"lean_send{suffix}", sends.lean, "O", 4),
+            Step(nodes, f"lean_send{suffix}", functools.partial(sends.limit, nodes=count, pause_us=0), "L", 4)] * LOAD_ROUNDS
+
+
 def hiccup(nodes: str, cell: str, fault: followers.Fault, variants: str, leads_quorum: bool = False) -> Step:
     return Step(nodes, cell, functools.partial(followers.hiccup, fault=fault, leads_quorum=leads_quorum), variants, 28 * len(variants))
 
@@ -83,6 +90,7 @@ STEPS = [
     *load_steps(ONE, "lz4", functools.partial(loads.compressed, codec="lz4"), 16),
     *load_steps(ONE, "zstd", functools.partial(loads.compressed, codec="zstd"), 20),
     *load_steps(ONE, "awaited", loads.awaited, 20),
+    *send_steps(ONE, "", 1),
     *load_steps(ONE, "tls", functools.partial(loads.produce, partitions=1, is_tls=True), 16),
     *[Step(ONE, "capped", loads.capped, "KO", 70)] * LOAD_ROUNDS,
     *[Step(ONE, "backlog", throughput.backlog, "KO", 34), Step(ONE, "limit", throughput.limit, "L", 12)] * ROUNDS,
@@ -108,6 +116,7 @@ STEPS = [
     *[Step(THREE, WARM_UP, throughput.warm_up, "K", 10)] * 2,
     *load_steps(THREE, "spread_3", functools.partial(loads.produce, partitions=loads.MANY_PARTITIONS, settings=loads.SPREAD, records=600_000), 26),
     *load_steps(THREE, "awaited_3", loads.awaited, 45),
+    *send_steps(THREE, "_3", 3),
     Step(THREE, "steady", failover.steady, "KO", 32),
     *[Step(THREE, "replicated", throughput.replicated, "KO", 15), Step(THREE, "requests_3", throughput.requests, "KO", 8),
       Step(THREE, "quiet_3", background.quiet, "KO", 25), Step(THREE, "catch_up", background.catch_up, "KO", 38)] * ROUNDS,

@@ -138,6 +138,8 @@ TABLES: dict[str, tuple[str, dict[str, str]]] = {
         "transactions: p99 ms": "transactions.p99_ms", "transactions: CPU-µs for each": "transactions.cpu_us",
         "one small record a request: requests/s": "requests.per_s", "one small record a request: CPU-µs": "requests.cpu_us"}),
     "limit": ("LO", {**BACKLOG, **speed("read it, cold, and check it", "backlog.checked_")}),
+    "send_limit": ("LO", {f"one send to {name}: {what}": f"{cell}{suffix}.{key}" for name, suffix in (("one node", ""), ("three replicas", "_3"))
+                          for what, cell, key in (("CPU-µs", "awaited", "cpu_us"), ("µs", "lean_send", "send_us"))}),
     "background": ("KO", {
         "a quiet node, a client that does not linger: p50 ms": "latency.p50_ms",
         "a quiet node, a client that does not linger: p99 ms": "latency.p99_ms", "a quiet node: p99 ms": "quiet.p99_ms",

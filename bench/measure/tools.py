@@ -29,6 +29,7 @@ class Tools:
         self.classes = ":".join(map(str, [home, client, *self.jars.glob("slf4j-api-*.jar")]))
         self.python = home / f"confluent-kafka-{LIBRDKAFKA}"
         self.performance, self.limit = self.python / "rdkafka_performance", home / "limit"
+        self.limit_send = home / "limit_send"
         self.slow_sync = home / "slow_sync.so"
         self.node_modules = home / f"kafkajs-{KAFKAJS}/node_modules"
         if not self.performance.exists():
@@ -37,6 +38,8 @@ class Tools:
             output("npm", "install", "--silent", "--prefix", self.node_modules.parent, f"kafkajs@{KAFKAJS}")
         if is_stale(self.limit, HERE / "limit.c"):
             output("cc", "-O2", "-pthread", "-o", self.limit, HERE / "limit.c")
+        if is_stale(self.limit_send, HERE / "limit_send.c"):
+            output("cc", "-O2", "-o", self.limit_send, HERE / "limit_send.c")
         if is_stale(self.slow_sync, HERE / "slow_sync.c"):
             output("cc", "-O2", "-shared", "-fPIC", "-o", self.slow_sync, HERE / "slow_sync.c")
         if is_stale(home / "Loads.class", HERE / "Loads.java"):
