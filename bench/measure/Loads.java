@@ -4,8 +4,6 @@
 // measurement begins, the figures as JSON when it ends, and "done" when the clients are closed. Any error ends the program.
 //
 //   fixed      sends NUMBER records a second to a consumer
-//   highest    sends as fast as the consumer receives
-//   drain      sends records for SECONDS at NUMBER a second in one burst; then a consumer catches up, while that rate goes on
 //   keys       writes each of NUMBER keys twice, and ends the segment
 //
 // With the arguments BOOTSTRAP TOPIC PARTITION it sends 100 records a second instead, and prints a line for each acknowledgement.
@@ -36,22 +34,18 @@ public class Loads {
     static final Map<String, Object> PRODUCER = Map.of("acks", "all", "linger.ms", 1, "batch.size", 1_048_576),
         CONSUMER = Map.of("auto.offset.reset", "earliest", "enable.auto.commit", false, "max.partition.fetch.bytes", 10_485_760);
     static final int RECORD_BYTES = 1024, KEYED_BYTES = 480;
-    /** Records on their way at the highest rate. More would only be a backlog. */
-    static final int IN_FLIGHT = 100_000;
     /** Both values of a key lie within so many records, in a scattered order. */
     static final int SPREAD = 20_000;
     static final long SECOND = 1_000_000_000L, PAUSE = 250_000;
     /** A load runs for this share of its time before it counts. */
     static final double LEAD_IN = 0.3;
-    /** A consumer may never catch up. Its rate is known after this time. */
-    static final int DRAIN_LIMIT_S = 15;
 
     final String servers, topic;
     final int partitions;
     final KafkaProducer<byte[], byte[]> producer;
     final byte[] value = new byte[RECORD_BYTES];
     final AtomicLong received = new AtomicLong();
-    final CountDownLatch isAssigned = new CountDownLatch(1), mayRead = new CountDownLatch(1);
+    final CountDownLatch isAssigned = new CountDownLatch(1);
     final Latencies acknowledgements = new Latencies(), receipts = new Latencies();
     /** Records count if they were due at this time or later. */
     volatile long begin = Long.MAX_VALUE;
@@ -74,7 +68,7 @@ public class Loads {
             String[] words = line.split(" ");
             var load = new Loads(words[1], words[2], Integer.parseInt(words[3]));
             if (words[0].equals("keys")) load.keys(Long.parseLong(words[4]));
-            else load.measure(words[0], Long.parseLong(words[4]), Double.parseDouble(words[5]));
+            else load.fixed(Long.parseLong(words[4]), Double.parseDouble(words[5]));
             load.producer.close();
         }
     }
@@ -114,31 +108,17 @@ public class Loads {
         System.out.println("{}");
     }
 
-    void measure(String name, long rate, double seconds) throws InterruptedException {
+    void fixed(long rate, double seconds) throws InterruptedException {
         var consumer = new Thread(this::consume);
         consumer.start();
         isAssigned.await();
         send(System.nanoTime());
         producer.flush();
-        if (name.equals("drain")) {
-            while (sent < rate * seconds) send(System.nanoTime());
-            producer.flush();
-        }
-        mayRead.countDown();
-        Runnable load = switch (name) {
-            case "drain" -> () -> {
-                var isLate = after(DRAIN_LIMIT_S);
-                sendEvenly(rate, () -> sent - received.get() < rate / 10 || isLate.getAsBoolean());
-            };
-            case "fixed" -> () -> sendEvenly(rate, after(seconds));
-            default -> () -> flood(after(seconds));
-        };
-        if (name.equals("fixed")) sendEvenly(rate, after(seconds * LEAD_IN));
-        if (name.equals("highest")) flood(after(seconds * LEAD_IN));
+        sendEvenly(rate, after(seconds * LEAD_IN));
         System.out.println("begin");
         long before = received.get();
         begin = System.nanoTime();
-        load.run();
+        sendEvenly(rate, after(seconds));
         double took = (System.nanoTime() - begin) / (double) SECOND, bytes = (received.get() - before) * (double) RECORD_BYTES;
         long onTheirWay = sent - received.get();
         producer.flush();
@@ -154,13 +134,6 @@ public class Loads {
     static BooleanSupplier after(double seconds) {
         long end = System.nanoTime() + (long) (seconds * SECOND);
         return () -> System.nanoTime() > end;
-    }
-
-    void flood(BooleanSupplier isDone) {
-        while (!isDone.getAsBoolean()) {
-            if (sent - received.get() < IN_FLIGHT) send(System.nanoTime());
-            else LockSupport.parkNanos(PAUSE);
-        }
     }
 
     /** A record that is late keeps the time at which it was due, so a stall counts for all records behind it. */
@@ -191,7 +164,6 @@ public class Loads {
             consumer.assign(all);
             all.forEach(consumer::position);
             isAssigned.countDown();
-            mayRead.await();
             var isCommitting = new AtomicBoolean();
             while (!isOver) {
                 var records = consumer.poll(Duration.ofMillis(100));
@@ -203,8 +175,6 @@ public class Loads {
                 received.addAndGet(records.count());
                 if (!records.isEmpty() && !isCommitting.getAndSet(true)) consumer.commitAsync((offsets, error) -> isCommitting.set(false));
             }
-        } catch (InterruptedException error) {
-            fail(error);
         }
     }
 

@@ -14,14 +14,16 @@ import os
 import pathlib
 import signal
 import sys
+from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
 
 import goals
 import plan
 import render
+from results import Results, as_text, joined
 from run import Run
-from tables import Results, as_text, joined
+from tables import NAMES, PUBLISHED
 from tools import ROOT
 
 
@@ -36,10 +38,11 @@ def parse() -> argparse.Namespace:
     add("files", nargs="*", type=path, help="for render: the raw data of a run, or of its parts")
     add("--cells", type=lambda text: text.split(","), default=[cell for cell in plan.CELLS if cell not in plan.LONG],
         help=f"only these of {', '.join(plan.CELLS)}; {', '.join(plan.LONG)} run only if they are named")
-    add("--variants", default="KFOL", help="K Kafka, F Kafka with flush.messages=1, O Ottla, L the limit")
+    add("--variants", help=f"only these of: {'; '.join(f'{letter} {name}' for letter, name in NAMES.items())}")
     add("--quick", dest="scale", action="store_const", const=0.05, default=1, help="one round with a twentieth of the load, as a test")
-    add("--minutes", type=float, default=120, help="end within this time; further rounds are left out first")
+    add("--minutes", type=float, default=75, help="end within this time; the less important cells are left out first")
     add("--ottla", type=path, default=ROOT / "target/release/ottla", help="the binary")
+    add("--earlier", type=path, help="the binary of an earlier release, which runs in turn with --ottla; its figures are never published")
     add("--generator", type=path, default=ROOT / "target/release/ottla-bench", help="the lean client")
     add("--kafka", type=path, default=os.environ.get("KAFKA_LIBS"), help="folder of Kafka or of its jars; without it, Maven fetches them")
     add("--tools", type=path, default=home / "tools", help="folder in which the clients are built and kept")
@@ -51,8 +54,14 @@ def parse() -> argparse.Namespace:
     flags = parser.parse_args()
     if unknown := set(flags.cells) - set(plan.CELLS):
         parser.error(f"unknown cells: {', '.join(sorted(unknown))}")
-    if set(flags.variants) - set("KFOL") or not flags.variants:
-        parser.error("--variants can only contain K, F, O and L")
+    if flags.variants is None:
+        flags.variants = "".join(NAMES) if flags.earlier else PUBLISHED
+    if set(flags.variants) - set(NAMES) or not flags.variants:
+        parser.error(f"--variants can only contain {', '.join(NAMES)}")
+    if set(flags.variants) - set(PUBLISHED) and not flags.earlier:
+        parser.error("the variants P and Q need --earlier")
+    if flags.earlier and not os.access(flags.earlier, os.X_OK):
+        parser.error(f"{flags.earlier} is not a program")
     if flags.what and not (flags.files and all(file.is_file() for file in flags.files)):
         parser.error("render needs the files with the raw data")
     for tool in () if flags.what else (flags.ottla, flags.generator):
@@ -61,10 +70,14 @@ def parse() -> argparse.Namespace:
     return flags
 
 
+def published(data: dict[str, Any]) -> dict[str, Any]:
+    return {**data, "samples": [one for one in data["samples"] if one["variant"][0] in PUBLISHED]}
+
+
 def main() -> None:
     flags = parse()
     if flags.what:
-        data = joined([json.loads(file.read_text()) for file in flags.files])
+        data = joined([published(json.loads(file.read_text())) for file in flags.files])
         results = Results(data)
         render.publish(results, as_text(data))
     else:
@@ -74,7 +87,8 @@ def main() -> None:
         run = Run(flags)
         run.measure(plan.chosen(flags.cells, flags.variants, is_once=flags.scale < 1))
         results = Results(run.data)
-        print(*filter(None, render.tables(results).values()), f"The raw data is in {flags.out}.", sep="\n\n", end="\n\n")
+        parts = [*render.tables(results).values(), render.beside_earlier(results), *render.caveats(results), f"The raw data is in {flags.out}."]
+        print(*filter(None, parts), sep="\n\n", end="\n\n")
     print(*goals.verdicts(results), sep="\n")
 
 

@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable
 
 import admin
-import machine
 from brokers import Broker, Cluster, wait
 from clients import Clients, Figures
 
@@ -18,14 +17,6 @@ WORK_LIMIT_S = 40
 AFTERMATH_S = 2
 # With the defaults, the cleaner would begin up to 15 s late, and retention would run once in five minutes.
 SETTINGS = {"log.cleaner.backoff.ms": 100, "log.retention.check.interval.ms": 5000}
-
-
-def quiet(clients: Clients, cluster: Cluster) -> Figures:
-    with clients.ticker(cluster, cluster.topic(), linger_ms=0) as ticker:
-        time.sleep(clients.seconds(1))
-        begin = time.monotonic()
-        time.sleep(clients.seconds(10))
-        return ticker.latency(begin)
 
 
 def beside(clients: Clients, cluster: Cluster, busy: Broker, start: Callable[[], object], is_done: Callable[[], object]) -> Figures:
@@ -58,23 +49,6 @@ def compaction(clients: Clients, cluster: Cluster) -> Figures:
     return {**found, "gigabytes": before / 1e9}
 
 
-def cold_read(clients: Clients, cluster: Cluster) -> Figures:
-    topic, node = in_first_directory(cluster), cluster.nodes[0]
-    clients.load(cluster, topic, 2_000)
-    count = cluster.count(topic, 1) or 0
-    clients.settle()
-    machine.evict(node.files(topic))
-    return beside(clients, cluster, node, lambda: clients.consume(cluster, topic, count), lambda: True)
-
-
-def move(clients: Clients, cluster: Cluster) -> Figures:
-    topic, node = in_first_directory(cluster), cluster.nodes[0]
-    clients.load(cluster, topic, 1_500)
-    target = directories(node.folder)[1]
-    with node.connect() as sock:
-        return beside(clients, cluster, node, lambda: admin.move(sock, topic, target), lambda: is_only_in(node, topic, target))
-
-
 def deletion(clients: Clients, cluster: Cluster) -> Figures:
     topic, node = in_first_directory(cluster), cluster.nodes[0]
     clients.load(cluster, topic, 3_000)
@@ -105,10 +79,6 @@ def in_first_directory(cluster: Cluster, settings: dict[str, str] | None = None)
         # An empty partition of Ottla has no folder yet, so only the node knows when the move has ended.
         wait(lambda: admin.directories_of(sock, topic) == [first])
     return topic
-
-
-def is_only_in(node: Broker, topic: str, directory: pathlib.Path) -> bool:
-    return node.folders(topic) == [directory / f"{topic}-0"] and not node.is_freeing(topic)
 
 
 def size(node: Broker, topic: str) -> float:

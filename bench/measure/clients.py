@@ -102,10 +102,9 @@ class Clients:
             raise RuntimeError(f"{count} records were sent, but the topic has {cluster.count(topic, partitions)}")
         return found
 
-    def consume(self, cluster: Cluster, topic: str, count: int, is_tls: bool = False, partitions: int = 1) -> Figures:
-        assigned = [word for partition in range(partitions) for word in ("-p", partition)]
+    def consume(self, cluster: Cluster, topic: str, count: int, is_tls: bool = False) -> Figures:
         # With its default, librdkafka rests for a second whenever its queue is full, and the broker's speed would not show.
-        return self.librdkafka(cluster, count, RECORD_BYTES, is_tls, "-C", "-t", topic, *assigned, "-o", "beginning",
+        return self.librdkafka(cluster, count, RECORD_BYTES, is_tls, "-C", "-t", topic, "-p", 0, "-o", "beginning",
                                "-X", "fetch.queue.backoff.ms=1")
 
     def librdkafka(self, cluster: Cluster, count: int, size: int, is_tls: bool, *words: object) -> Figures:

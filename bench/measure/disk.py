@@ -1,4 +1,4 @@
-"""The limit of the latency cells: synced writes at 100 a second without a broker, beside plain work on another file."""
+"""Synced writes without a broker: a probe for stalls of the disk, and their latency at 100 a second beside other work."""
 from __future__ import annotations
 
 import concurrent.futures
@@ -9,33 +9,12 @@ import pathlib
 import time
 from collections.abc import Callable, Iterator
 
-import machine
 from background import AFTERMATH_S
-from brokers import Cluster
-from clients import Clients, Figures, prefixed
+from clients import Figures
 
 PAGE, PAGES = 4096, 2048
 ALIGNED_PAGE = mmap.mmap(-1, PAGE)
-# The disk has stalled if one synced write of a probe takes longer.
-STALL_MS, PROBE_WRITES = 50, 40
-
-
-def alone(clients: Clients, _: Cluster) -> Figures:
-    other, cleaned = clients.folder / "disk-other", clients.folder / "disk-cleaned"
-    try:
-        with light_writes(clients.folder) as file:
-            quiet = latency(file, lambda: time.sleep(clients.seconds(3)))
-            fill(other, clients.count(2_000))
-            cold_read = latency(file, lambda: read(other))
-            fill(other, clients.count(1_000))
-            deletion = latency(file, lambda: remove(other))
-            fill(other, clients.count(1_500))
-            # The cleaner finds the segments in the page cache.
-            read(other)
-            return prefixed(quiet=quiet, cold_read=cold_read, deletion=deletion, compaction=latency(file, lambda: compact(other, cleaned)))
-    finally:
-        for path in other, cleaned:
-            path.unlink(missing_ok=True)
+PROBE_WRITES = 40
 
 
 @contextlib.contextmanager
@@ -83,32 +62,3 @@ def latency(file: int, work: Callable[[], object]) -> Figures:
         worked.result()
     took.sort()
     return {"p50_ms": took[len(took) // 2], "p99_ms": took[(len(took) * 99 - 1) // 100]}
-
-
-def fill(path: pathlib.Path, megabytes: int) -> None:
-    piece = os.urandom(1_000_000)
-    with path.open("ab") as file:
-        file.writelines(piece for _ in range(megabytes))
-    machine.evict([path])
-
-
-def read(path: pathlib.Path) -> None:
-    with path.open("rb", buffering=0) as file:
-        while file.read(1_000_000):
-            pass
-
-
-def compact(path: pathlib.Path, cleaned: pathlib.Path) -> None:
-    """Reads a file twice, writes half of it to another one with a sync for each megabyte, and removes it."""
-    read(path)
-    with path.open("rb", buffering=0) as source, cleaned.open("wb", buffering=0) as target:
-        while piece := source.read(2_000_000):
-            target.write(piece[:len(piece) // 2])
-            os.fdatasync(target.fileno())
-    remove(path)
-
-
-def remove(path: pathlib.Path) -> None:
-    """The file system frees the blocks only when its journal commits."""
-    path.unlink()
-    os.sync()

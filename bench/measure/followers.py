@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 import machine
 import network
-from brokers import Broker, Cluster, wait
+from brokers import Broker, Cluster
 from clients import RECORD_BYTES, Clients, Figures
 
 from harness import raw
@@ -89,16 +89,3 @@ def unbroken(clients: Clients, cluster: Cluster) -> Figures:
     while time.monotonic() < end:
         clients.produce(cluster, topic, 6, clients.count(1_000_000), RECORD_BYTES)
     return {"isr_changes": count() - before}
-
-
-def read_after_election(clients: Clients, cluster: Cluster) -> Figures:
-    """A follower of Ottla keeps no pages of its records. Kafka's are evicted, so both read from the disk."""
-    topic, count = cluster.topic(), clients.count(1_000_000)
-    clients.produce(cluster, topic, 1, count, RECORD_BYTES)
-    old = cluster.leader(topic)
-    old.send_signal(signal.SIGTERM)
-    wait(lambda: not old.alive())
-    others = Cluster([node for node in cluster.nodes if node is not old])
-    machine.evict(path for node in others.nodes for path in node.files(topic))
-    clients.settle()
-    return clients.consume(others, topic, count)

@@ -1,7 +1,6 @@
 """Cells for the usual shapes of a produce load. Each reports its rate, the CPU of the brokers and of the machine, and the bytes on the disk."""
 from __future__ import annotations
 
-import concurrent.futures
 import json
 import os
 import time
@@ -56,22 +55,6 @@ def produce(clients: Clients, cluster: Cluster, partitions: int, settings: tuple
                  lambda: clients.produce(cluster, topic, partitions, count, RECORD_BYTES, *settings, is_tls=is_tls)["mb_per_s"])
 
 
-def followed(clients: Clients, cluster: Cluster) -> Figures:
-    """A consumer reads six partitions while they are written. The rate is that of both together."""
-    topic = cluster.topic(6)
-    count = clients.count(RECORDS)
-
-    def load() -> float:
-        with concurrent.futures.ThreadPoolExecutor(1) as pool:
-            began = time.monotonic()
-            consumer = pool.submit(clients.consume, cluster, topic, count, partitions=6)
-            clients.produce(cluster, topic, 6, count, RECORD_BYTES)
-            consumer.result()
-        return count * RECORD_BYTES / 1e6 / (time.monotonic() - began)
-
-    return costs(clients, cluster, count, load)
-
-
 def compressed(clients: Clients, cluster: Cluster, codec: str) -> Figures:
     """A GB is one of records before their compression."""
     topic = cluster.topic(6)
@@ -84,7 +67,7 @@ def compressed(clients: Clients, cluster: Cluster, codec: str) -> Figures:
 def awaited(clients: Clients, cluster: Cluster) -> Figures:
     """kafkajs sends one record, awaits its acknowledgement, and sends the next."""
     topic = cluster.topic()
-    count = clients.count(10_000)
+    count = clients.count(10_000 if len(cluster.nodes) == 1 else 5_000)
 
     def load() -> float:
         text = output("env", f"NODE_PATH={clients.tools.node_modules}", "node", HERE / "awaited.js", cluster.addresses, topic, count)

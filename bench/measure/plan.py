@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 import background
-import disk
 import failover
 import followers
 import loads
@@ -23,121 +22,118 @@ NEW, ONE, TWO_DIRECTORIES, THREE = "new nodes", "one node", "two directories", "
 # Three new nodes for each sample. These samples mostly wait, so they all run at the same time, at the end, and share their `seconds`.
 WAITING = DEFAULTS, SHORT_SESSION, NAMESPACES = "three new nodes", "a short session", "network namespaces"
 SOAK = "three new nodes for the soak"
-# A run that is short of time leaves out the steps of the last rank first.
-NEEDED, WANTED, SPARE = range(3)
+# A run that is short of time leaves out the wanted steps first.
+NEEDED, WANTED = range(2)
 WARM_UP = "warm_up"
-# Rounds of a cell that measures latency or compares the cost of bytes.
-ROUNDS = 5
-LOAD_ROUNDS = 3
+ROUNDS = 3
 # These cells run only if `--cells` names them.
-LONG = ("unbroken", "soak", "retention", "capped")
+LONG = ("unbroken", "soak", "retention", "capped", "logged_in", "follower_slow", "follower_cut")
+# Kafka and Ottla, each as it ships and with the other's promise. `tables.NAMES` explains the letters.
+BOTH_PROMISES = "KOFN"
+# The earlier release runs beside these variants of Ottla.
+EARLIER = {"O": "P", "N": "Q"}
+
+Measure = Callable[[Clients, Cluster], Figures]
 
 
 class Step(NamedTuple):
-    """One round of a cell: a sample of each variant. `seconds` is the time of all of them on two processors."""
+    """One round of a cell: a sample of each variant. `seconds` is the mean time of a sample on two slow processors."""
 
     nodes: str
     cell: str
-    measure: Callable[[Clients, Cluster], Figures]
+    measure: Measure
     variants: str
     seconds: float
     rank: int = NEEDED
-    # The figures of a step that only warms a JVM do not count.
+    # A step that does not count is a warm-up. Kafka repeats it until its JVM is warm.
     counts: bool = True
 
-
-def messaging_steps(nodes: str, suffix: str) -> list[Step]:
-    fixed = {count: functools.partial(messaging.fixed, partitions=count) for count in (1, 16, 100)}
-    return [Step(nodes, f"highest{suffix}", messaging.highest, "K", 13, WANTED, counts=False),
-            Step(nodes, f"fixed_16{suffix}", fixed[16], "KO", 17, WANTED, counts=False),
-            *[Step(nodes, f"fixed_16{suffix}", fixed[16], "KFO", 26, WANTED)] * ROUNDS,
-            Step(nodes, f"highest{suffix}", messaging.highest, "KFO", 32, WANTED),
-            Step(nodes, f"drain{suffix}", messaging.drain, "KFO", 28, WANTED),
-            *[Step(nodes, f"fixed_1{suffix}", fixed[1], "KFO", 26, WANTED),
-              Step(nodes, f"fixed_100{suffix}", fixed[100], "KFO", 29, WANTED)] * ROUNDS]
+    @property
+    def total_s(self) -> float:
+        """A warm-up of Kafka usually takes three rounds."""
+        return self.seconds * (len(self.variants) + (0 if self.counts else 2 * self.variants.count("K")))
 
 
-def load_steps(nodes: str, cell: str, measure: Callable[[Clients, Cluster], Figures], seconds: float) -> list[Step]:
-    """Kafka's first round does not count: its JVM compiles the code for this shape of load."""
-    return [Step(nodes, cell, measure, "K", seconds / 2, counts=False), *[Step(nodes, cell, measure, "KO", seconds)] * LOAD_ROUNDS]
+def rounds(nodes: str, cell: str, measure: Measure, variants: str, seconds: float, rank: int = NEEDED) -> list[Step]:
+    """Kafka's JVM first compiles the code for this shape of load."""
+    step = Step(nodes, cell, measure, variants, seconds, rank)
+    return [step._replace(variants="K", counts=False), *[step] * ROUNDS]
 
 
-def send_steps(nodes: str, suffix: str, count: int) -> list[Step]:
-    return [Step(nodes, f"awaited{suffix}", functools.partial(sends.limit, nodes=count, pause_us=sends.KAFKAJS_PAUSE_US), "L", 5),
-            Step(nodes, f"lean_send{suffix}", sends.lean, "O", 4),
-            Step(nodes, f"lean_send{suffix}", functools.partial(sends.limit, nodes=count, pause_us=0), "L", 4)] * LOAD_ROUNDS
+def warm_up(nodes: str) -> Step:
+    return Step(nodes, WARM_UP, throughput.warm_up, "KON", 11, counts=False)
+
+
+def send_steps(nodes: str, suffix: str, count: int, seconds: float) -> list[Step]:
+    """The limit runs in turn with the brokers, so that both meet the disk in the same state."""
+    awaited = Step(nodes, f"awaited{suffix}", loads.awaited, BOTH_PROMISES, seconds)
+    return [awaited._replace(variants="K", counts=False),
+            *[awaited, Step(nodes, awaited.cell, functools.partial(sends.limit, nodes=count, pause_us=sends.KAFKAJS_PAUSE_US), "L", 3),
+              Step(nodes, f"lean_send{suffix}", sends.lean, "O", 4),
+              Step(nodes, f"lean_send{suffix}", functools.partial(sends.limit, nodes=count, pause_us=0), "L", 3)] * ROUNDS]
+
+
+def spread(settings: tuple[str, ...], records: int) -> Measure:
+    return functools.partial(loads.produce, partitions=loads.MANY_PARTITIONS, settings=settings, records=records)
 
 
 def hiccup(nodes: str, cell: str, fault: followers.Fault, variants: str, leads_quorum: bool = False) -> Step:
-    return Step(nodes, cell, functools.partial(followers.hiccup, fault=fault, leads_quorum=leads_quorum), variants, 28 * len(variants))
+    return Step(nodes, cell, functools.partial(followers.hiccup, fault=fault, leads_quorum=leads_quorum), variants, 24)
 
 
 STEPS = [
-    Step(NEW, "start", scale.start, "KO", 18),
-    *[Step(NEW, "start", scale.start, "O", 4)] * 2,
-    Step(NEW, "recovery", scale.recovery, "KO", 70),
-    *[Step(NEW, "partitions", scale.partitions, "O", 40)] * ROUNDS,
-    *[Step(NEW, "disk", disk.alone, "L", 45)] * LOAD_ROUNDS,
-    *[Step(NEW, "slow_sync", loads.slow_sync, "O", 12)] * LOAD_ROUNDS,
+    *[Step(NEW, "start", scale.start, "KO", 8)] * ROUNDS,
+    Step(NEW, "recovery", scale.recovery, "KO", 26),
+    Step(NEW, "partitions", scale.partitions, "O", 38),
+    *[Step(NEW, "slow_sync", loads.slow_sync, "O", 10, WANTED)] * ROUNDS,
 
-    Step(ONE, WARM_UP, throughput.warm_up, "KO", 30),
-    Step(ONE, WARM_UP, throughput.warm_up, "K", 10),
-    *load_steps(ONE, "one_partition", functools.partial(loads.produce, partitions=1), 14),
-    *load_steps(ONE, "produce_1k", functools.partial(loads.produce, partitions=6), 14),
-    *load_steps(ONE, "followed", loads.followed, 18),
-    *load_steps(ONE, "spread", functools.partial(loads.produce, partitions=loads.MANY_PARTITIONS, settings=loads.SPREAD), 18),
-    *load_steps(ONE, "small_batches", functools.partial(loads.produce, partitions=loads.MANY_PARTITIONS, settings=loads.SMALL_BATCHES), 22),
-    *load_steps(ONE, "lz4", functools.partial(loads.compressed, codec="lz4"), 16),
-    *load_steps(ONE, "zstd", functools.partial(loads.compressed, codec="zstd"), 20),
-    *load_steps(ONE, "awaited", loads.awaited, 20),
-    *send_steps(ONE, "", 1),
-    *load_steps(ONE, "tls", functools.partial(loads.produce, partitions=1, is_tls=True), 16),
-    *[Step(ONE, "capped", loads.capped, "KO", 70)] * LOAD_ROUNDS,
-    *[Step(ONE, "backlog", throughput.backlog, "KO", 34), Step(ONE, "limit", throughput.limit, "L", 12)] * ROUNDS,
-    *[Step(ONE, "produce_100", throughput.produce_100, "KO", 10),
-      Step(ONE, "requests", throughput.requests, "KO", 8), Step(ONE, "latency", throughput.latency, "KO", 23)] * ROUNDS,
-    *[Step(ONE, cell, measure, variants, seconds, counts=variants == "KO")
-      for cell, measure, seconds in (("tls_fetch", throughput.tls_fetch, 18), ("transactions", throughput.transactions, 16),
-                                     ("fan_out", throughput.fan_out, 16))
-      for variants in ("K", *["KO"] * ROUNDS)],
-    *messaging_steps(ONE, ""),
-    *[Step(ONE, "logged_in", scale.logged_in, "KO", 62)] * ROUNDS,
+    warm_up(ONE),
+    *rounds(ONE, "produce_1k", functools.partial(loads.produce, partitions=6), BOTH_PROMISES, 8),
+    *rounds(ONE, "spread", spread(loads.SPREAD, loads.RECORDS), BOTH_PROMISES, 11),
+    *rounds(ONE, "small_batches", spread(loads.SMALL_BATCHES, 300_000), BOTH_PROMISES, 10),
+    *rounds(ONE, "lz4", functools.partial(loads.compressed, codec="lz4"), BOTH_PROMISES, 8),
+    *rounds(ONE, "zstd", functools.partial(loads.compressed, codec="zstd"), BOTH_PROMISES, 10),
+    *send_steps(ONE, "", 1, 10),
+    *rounds(ONE, "pipeline", sends.pipeline, BOTH_PROMISES, 11),
+    *[Step(ONE, "latency", throughput.latency, "KO", 12)] * ROUNDS,
+    *rounds(ONE, "one_partition", functools.partial(loads.produce, partitions=1), "KO", 7),
+    *rounds(ONE, "tls", functools.partial(loads.produce, partitions=1, is_tls=True), "KO", 8),
+    *[Step(ONE, "capped", loads.capped, "KO", 35)] * ROUNDS,
+    *rounds(ONE, "tls_fetch", throughput.tls_fetch, "KO", 8),
+    Step(ONE, "backlog", throughput.backlog, "K", 17, counts=False),
+    *[Step(ONE, "backlog", throughput.backlog, "KO", 17), Step(ONE, "limit", throughput.limit, "L", 12)] * ROUNDS,
+    *rounds(ONE, "transactions", throughput.transactions, "KO", 7, WANTED),
+    *rounds(ONE, "fixed_16", messaging.fixed, BOTH_PROMISES, 9, WANTED),
+    *[Step(ONE, "logged_in", scale.logged_in, "KO", 31)] * ROUNDS,
 
-    Step(TWO_DIRECTORIES, WARM_UP, throughput.warm_up, "KO", 30),
-    *[Step(TWO_DIRECTORIES, "quiet", background.quiet, "KO", 26),
-      Step(TWO_DIRECTORIES, "compaction", background.compaction, "KO", 55),
-      Step(TWO_DIRECTORIES, "cold_read", background.cold_read, "KO", 36),
-      Step(TWO_DIRECTORIES, "move", background.move, "KO", 42),
-      Step(TWO_DIRECTORIES, "deletion", background.deletion, "KO", 38)] * ROUNDS,
-    Step(TWO_DIRECTORIES, "retention", retention.broker, "KO", 2 * retention.LOAD_S),
+    warm_up(TWO_DIRECTORIES),
+    *[Step(TWO_DIRECTORIES, "compaction", background.compaction, BOTH_PROMISES, 27),
+      Step(TWO_DIRECTORIES, "deletion", background.deletion, BOTH_PROMISES, 21)] * ROUNDS,
+    Step(TWO_DIRECTORIES, "retention", retention.broker, BOTH_PROMISES, retention.LOAD_S),
     Step(TWO_DIRECTORIES, "retention", retention.plain, "L", retention.LOAD_S),
 
-    Step(THREE, WARM_UP, throughput.warm_up, "KO", 50),
-    *[Step(THREE, WARM_UP, throughput.warm_up, "K", 10)] * 2,
-    *load_steps(THREE, "spread_3", functools.partial(loads.produce, partitions=loads.MANY_PARTITIONS, settings=loads.SPREAD, records=600_000), 26),
-    *load_steps(THREE, "awaited_3", loads.awaited, 45),
-    *send_steps(THREE, "_3", 3),
-    Step(THREE, "steady", failover.steady, "KO", 32),
-    *[Step(THREE, "replicated", throughput.replicated, "KO", 15), Step(THREE, "requests_3", throughput.requests, "KO", 8),
-      Step(THREE, "quiet_3", background.quiet, "KO", 25), Step(THREE, "catch_up", background.catch_up, "KO", 38)] * ROUNDS,
-    *messaging_steps(THREE, "_3"),
-    Step(THREE, "steady", failover.steady, "KO", 32, SPARE),
+    warm_up(THREE),
+    *rounds(THREE, "spread_3", spread(loads.SPREAD, 300_000), BOTH_PROMISES, 12),
+    *send_steps(THREE, "_3", 3, 13),
+    Step(THREE, "steady", failover.steady, "KO", 22, WANTED),
+    *rounds(THREE, "replicated", throughput.replicated, "KO", 9),
+    *rounds(THREE, "requests_3", throughput.requests, "KO", 5),
+    *[Step(THREE, "catch_up", background.catch_up, "KO", 22, WANTED)] * ROUNDS,
     Step(THREE, "unbroken", followers.unbroken, "O", followers.LOAD_S),
     hiccup(THREE, "follower_frozen", followers.frozen, "KO"),
     hiccup(THREE, "follower_frozen_quorum", followers.frozen, "KO", leads_quorum=True),
     hiccup(THREE, "follower_slow", followers.slow_disk, "O"),
     # These come last: a JVM that starts again is cold.
-    Step(THREE, "after_election", followers.read_after_election, "KO", 70),
-    Step(THREE, "kill", failover.kill_quorum_leader, "KO", 45),
-    Step(THREE, "kill", failover.kill_other_leader, "KO", 45),
+    Step(THREE, "kill", failover.kill_quorum_leader, "KO", 35),
+    Step(THREE, "kill", failover.kill_other_leader, "KO", 35),
     Step(THREE, "kill", failover.kill_quorum_leader, "O", 10),
     Step(THREE, "kill", failover.kill_other_leader, "O", 10),
 
     Step(SOAK, "soak", scale.soak, "O", scale.SOAK_S),
 
-    Step(DEFAULTS, "freeze", failover.freeze, "KO", 120),
+    Step(DEFAULTS, "freeze", failover.freeze, "KO", 45),
     Step(SHORT_SESSION, "freeze_short", failover.freeze, "O", 30),
-    Step(NAMESPACES, "cut", failover.cut, "KO", 120),
+    Step(NAMESPACES, "cut", failover.cut, "KO", 45),
     hiccup(NAMESPACES, "follower_cut", followers.cut_off, "KO"),
 ]
 CELLS = list(dict.fromkeys(step.cell for step in STEPS if step.cell != WARM_UP))
@@ -150,11 +146,29 @@ def at_once(waiting: list[Step]) -> list[list[Step]]:
 
 
 def chosen(cells: list[str], variants: str, is_once: bool) -> list[Step]:
-    """The steps of these cells and variants, with the warm-up of their nodes."""
-    nodes = {step.nodes for step in STEPS if step.cell in cells}
-    steps = [step._replace(variants="".join(one for one in step.variants if one in variants))
-             for step in STEPS if step.cell in cells or (step.cell == WARM_UP and step.nodes in nodes)]
+    """The steps of these cells and variants, with the warm-up of the nodes that they use."""
+    steps = [with_variants(step, variants) for step in STEPS if step.cell in (*cells, WARM_UP)]
+    used = {(step.nodes, program(one)) for step in steps if step.counts for one in step.variants}
+    steps = [step._replace(variants="".join(one for one in step.variants if (step.nodes, program(one)) in used)) for step in steps]
     if is_once:
-        names = [(step.nodes, step.cell) if step.counts else None for step in steps]
-        steps = [step for at, step in enumerate(steps) if step.counts and names.index(names[at]) == at]
+        steps = [step for at, step in enumerate(steps) if (step.counts or step.cell == WARM_UP) and not earlier_rounds(steps, at)]
     return [step for step in steps if step.variants]
+
+
+def with_variants(step: Step, variants: str) -> Step:
+    """The earlier release joins every step of Ottla but those that run at the same time."""
+    offered = "".join(one + ("" if step.nodes in WAITING else EARLIER.get(one, "")) for one in step.variants)
+    wanted = variants if step.counts else "".join(map(program, variants))
+    return step._replace(variants="".join(one for one in offered if one in wanted))
+
+
+def program(variant: str) -> str:
+    """The variant whose nodes serve this one. `flush.messages` is a setting of topics, so Kafka needs no further nodes for it."""
+    return variant.replace("F", "K")
+
+
+def earlier_rounds(steps: list[Step], at: int) -> int:
+    def kind(step: Step) -> tuple[str, str, str, bool]:
+        return step.nodes, step.cell, step.variants, step.counts
+
+    return sum(kind(earlier) == kind(steps[at]) for earlier in steps[:at])

@@ -20,22 +20,31 @@ import failover
 import machine
 import network
 import plan
+import rules
 import scale
 import together
 import tools
 from brokers import Cluster
 from clients import Clients
 from plan import Step
-from tables import as_text
+from results import as_text
 
 import harness
 
-# A sample may take this many times as long as its whole step should, and some seconds more.
-PATIENCE, PATIENCE_S = 2, 45
+# A sample may take this many times as long as it should, and some seconds more.
+PATIENCE, PATIENCE_S = 5, 60
+# The time limit of the samples that run at the same time.
+WAITING_S = 600
 # Left for the removal of the nodes and their files.
 END_S = 15
 # A round is taken again at most so many times. The disk gets so long to become calm before a sample.
 REPEATS_MAX, CALM_S = 2, 15
+# The round of a step with longer samples is never taken again.
+REPEATED_S_MAX = 60
+# The variants with nodes of their own, in the order of their ports.
+PROGRAMS = "OKNPQL"
+# The first of these figures that a sample has tells the CPU for its work.
+COSTS = ("both_cpu_s_per_gb", "cpu_s_per_gb", "cpu_us")
 
 
 class OutOfTime(Exception):
@@ -67,7 +76,7 @@ class Run:
             folder.mkdir(parents=True, exist_ok=True)
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="run-", dir=flags.data))
         self.clients = Clients(built, flags.generator, self.folder, flags.scale)
-        # By program: K or O.
+        # By program.
         self.clusters: dict[str, Cluster] = {}
 
     @property
@@ -83,15 +92,16 @@ class Run:
                     self.remove_nodes()
                 if step in waiting:
                     continue
-                reserved = sum(later.seconds for later in steps[at:] if later.rank < step.rank)
+                reserved = sum(later.total_s for later in steps[at:] if later.rank < step.rank)
                 # A needed step is tried in whatever time is left.
-                if self.left_s < (reserved + step.seconds if step.rank > plan.NEEDED else 10):
+                if self.left_s < (reserved + step.total_s if step.rank > plan.NEEDED else 10):
                     self.keep(step, step.variants, {"failed": "left out: the run is short of time"})
-                    continue
-                rounds = sum(earlier.cell == step.cell and earlier.counts for earlier in steps[:at])
-                self.take_round(step, step.variants[::-1] if rounds % 2 else step.variants)
+                elif step.counts:
+                    self.take_round(step, step.variants[::-1] if plan.earlier_rounds(steps, at) % 2 else step.variants)
+                else:
+                    self.warm_up(step)
             self.clients.stop_java()
-            limit_s = min(PATIENCE * sum(step.seconds for step in plan.STEPS if step.nodes in plan.WAITING) + PATIENCE_S, self.left_s + END_S)
+            limit_s = min(WAITING_S, self.left_s + END_S)
             for group in plan.at_once(waiting):
                 with contextlib.closing(together.samples(group, self.flags.port, self.flags.out, limit_s)) as samples:
                     for found in samples:
@@ -101,12 +111,25 @@ class Run:
             self.remove_nodes()
             shutil.rmtree(self.folder, ignore_errors=True)
 
+    def warm_up(self, step: Step) -> None:
+        """Ottla gets one round, and so does Kafka in a quick run. The raw data keeps the CPU of Kafka's rounds."""
+        for variant in step.variants:
+            costs: list[float] = []
+            while rules.needs_warm_up(costs):
+                sample = self.sample(step, variant)
+                self.keep(step, variant, sample)
+                if "failed" in sample or variant != "K" or self.flags.scale < 1:
+                    break
+                costs.append(next(sample["values"][key] for key in COSTS if key in sample["values"]))
+            if costs:
+                self.data["samples"].append({"cell": step.cell, "variant": variant, "warm_up": costs})
+
     def take_round(self, step: Step, variants: str) -> None:
         """If the disk stalls beside one variant, all are measured again: neither broker chooses its luck."""
-        may_repeat = step.counts and step.cell not in (plan.WARM_UP, *plan.LONG)
+        may_repeat = step.seconds <= REPEATED_S_MAX
         for left in reversed(range(REPEATS_MAX + 1 if may_repeat else 1)):
             samples = {variant: self.sample(step, variant) for variant in variants}
-            if not left or all(one.get("probe_ms", 0) <= disk.STALL_MS for one in samples.values()):
+            if not left or not any(rules.has_stalled(step.cell, one) for one in samples.values()):
                 break
             self.data["about"]["repeated_rounds"] += 1
         for variant, sample in samples.items():
@@ -114,7 +137,7 @@ class Run:
 
     def sample(self, step: Step, variant: str) -> dict[str, Any]:
         """One failure must not end the run. The next sample gets new nodes if these cannot be brought back."""
-        program, begin = variant.replace("F", "K"), time.monotonic()
+        program, begin = plan.program(variant), time.monotonic()
         if program not in self.clusters:
             self.clusters[program] = self.new_cluster(step.nodes, program)
         cluster, is_shared = self.clusters[program], step.nodes not in (plan.NEW, plan.SOAK, *plan.WAITING) and program != "L"
@@ -125,10 +148,12 @@ class Run:
                 if is_shared:
                     cluster.start()
                 found["busy_before"] = round(self.clients.settle(), 2)
-                brokers.wait(lambda: disk.probe_ms(self.folder) <= disk.STALL_MS, CALM_S * self.flags.scale)
+                brokers.wait(lambda: disk.probe_ms(self.folder) <= rules.STALL_MS, CALM_S * self.flags.scale)
                 found["before_s"] = round(time.monotonic() - begin, 1)
                 found["values"] = {key: float(f"{value:.5g}") for key, value in step.measure(self.clients, cluster).items()}
-                found["probe_ms"] = round(disk.probe_ms(self.folder), 1)
+                # These cells count seconds or files, which no stall decides, and their nodes keep the disk busy.
+                if step.nodes not in (plan.SOAK, *plan.WAITING):
+                    found["probe_ms"] = round(disk.probe_ms(self.folder), 1)
         except Exception as error:  # noqa: BLE001
             found["failed"] = f"{type(error).__name__}: {error}".replace(str(self.folder), "")[:400]
             self.clients.stop_java()
@@ -150,7 +175,7 @@ class Run:
 
     def new_cluster(self, kind: str, program: str) -> Cluster:
         count = 0 if program == "L" else 3 if kind in (plan.THREE, plan.SOAK, *plan.WAITING) else 1
-        places = [brokers.Place(self.flags.port + brokers.PORTS * (at + 3 * (program == "K"))) for at in range(count)]
+        places = [brokers.Place(self.flags.port + brokers.PORTS * (at + 3 * PROGRAMS.index(program))) for at in range(count)]
         if kind == plan.NAMESPACES:
             network.build(count)
             places = [brokers.Place(place.port, network.host(node), network.entry(node)) for node, place in enumerate(places, 1)]
@@ -174,7 +199,9 @@ class Run:
                 nodes.append(brokers.Kafka(folder, place, self.clients.tools.jars, settings))
             else:
                 settings |= {"ottla.cluster.id": harness.CLUSTER_ID, "ottla.http.listen": f"127.0.0.1:{port + brokers.HTTP}"}
-                nodes.append(brokers.Broker(folder, place, self.flags.ottla, settings))
+                if program in "NQ":
+                    settings |= {"ottla.flush": "none"}
+                nodes.append(brokers.Broker(folder, place, self.flags.earlier if program in "PQ" else self.flags.ottla, settings))
         return Cluster(nodes)
 
     def remove_nodes(self) -> None:
@@ -187,19 +214,18 @@ class Run:
                 shutil.copy(node.folder / "node.log", self.flags.out.with_name(f"failed-{name}-{at}.log"))
 
     def keep(self, step: Step, variant: str, sample: dict[str, Any]) -> None:
-        counts = step.counts and step.cell != plan.WARM_UP
-        if counts:
+        if step.counts:
             self.data["samples"].append({"cell": step.cell, "variant": variant, **sample})
             part = self.flags.out.with_suffix(".part")
             part.write_text(as_text(self.data))
             part.replace(self.flags.out)
-        shown = (f"{key} {value:.4g}" for key, value in sample.get("values", {}).items() if counts and value and is_told(key))
+        shown = (f"{key} {value:.4g}" for key, value in sample.get("values", {}).items() if value and (is_told(key) if step.counts else key in COSTS))
         print(f"[{(time.monotonic() - self.begin) / 60:4.1f} min] {step.cell:<12} {variant} {sample.get('took_s', 0):5.1f} s  "
-              f"{sample.get('failed') or '  '.join(shown)}", file=sys.stderr, flush=True)
+              f"{'' if step.counts else 'warm-up  '}{sample.get('failed') or '  '.join(shown)}", file=sys.stderr, flush=True)
 
 
 def is_told(key: str) -> bool:
-    return not any(word in key for word in ("client_", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "p50", "records", "series_"))
+    return not any(word in key for word in ("client_", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "records", "series_"))
 
 
 def about(flags: argparse.Namespace) -> dict[str, Any]:

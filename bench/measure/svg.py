@@ -4,9 +4,11 @@ from __future__ import annotations
 import math
 from xml.sax.saxutils import escape
 
-from tables import NAMES, Figure, number
+from results import figure_text
+from rules import Figure
+from tables import SHORT_NAMES
 
-COLOURS = {"K": "#9aa0a8", "O": "#1f77b4"}
+COLOURS = {"K": "#9aa0a8", "F": "#565c64", "O": "#1f77b4", "N": "#8ec6ee"}
 WIDTH, LEFT, RIGHT, ROW = 760, 190, 100, 17
 
 
@@ -19,10 +21,10 @@ def bars(title: str, groups: dict[str, dict[str, Figure]]) -> str:
         for variant, one in group.items():
             out.append(f'<rect x="{LEFT}" y="{y}" width="{max(one.median * scale, 1):.1f}" height="{ROW - 3}" fill="{COLOURS[variant]}"/>'
                        f'<path d="M{LEFT + one.least * scale:.1f} {y + 7}H{LEFT + one.most * scale:.1f}" stroke="#222"/>'
-                       f'<text x="{LEFT + one.most * scale + 6:.1f}" y="{y + 12}">{one if one.is_cut else number(one.median)}</text>')
+                       f'<text x="{LEFT + one.most * scale + 6:.1f}" y="{y + 12}">{figure_text(one, with_range=False)}</text>')
             y += ROW
         y += 10
-    return picture(title, out, y)
+    return picture(title, {variant for group in groups.values() for variant in group}, out, y)
 
 
 def over_time(title: str, lines: dict[str, dict[float, float]], fault_s: float) -> str:
@@ -43,13 +45,13 @@ def over_time(title: str, lines: dict[str, dict[float, float]], fault_s: float) 
     for variant, line in lines.items():
         points = " ".join(f"{x(at):.1f},{bottom - math.log10(max(ms, 1)) * decade:.1f}" for at, ms in sorted(line.items()))
         out.append(f'<polyline points="{points}" fill="none" stroke="{COLOURS[variant]}" stroke-width="2"/>')
-    return picture(title, out, bottom + 30)
+    return picture(title, set(lines), out, bottom + 30)
 
 
-def picture(title: str, parts: list[str], y: int) -> str:
+def picture(title: str, variants: set[str], parts: list[str], y: int) -> str:
     out = [f'<text x="12" y="22" font-size="15" font-weight="bold">{escape(title)}</text>']
-    for at, (variant, colour) in enumerate(COLOURS.items()):
-        x = LEFT + 80 * at
-        out.append(f'<rect x="{x}" y="36" width="12" height="12" fill="{colour}"/><text x="{x + 17}" y="47">{NAMES[variant]}</text>')
+    for at, variant in enumerate(one for one in COLOURS if one in variants):
+        x = LEFT + 130 * at
+        out.append(f'<rect x="{x}" y="36" width="12" height="12" fill="{COLOURS[variant]}"/><text x="{x + 17}" y="47">{SHORT_NAMES[variant]}</text>')
     head = f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y}" viewBox="0 0 {WIDTH} {y}" font-family="sans-serif" font-size="13">'
     return "\n".join([head, f'<rect width="{WIDTH}" height="{y}" fill="#fff"/>', *out, *parts, "</svg>\n"])

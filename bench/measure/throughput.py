@@ -1,19 +1,12 @@
 """Cells for the cost of a byte and of a request."""
 from __future__ import annotations
 
-import concurrent.futures
-
 import machine
 from brokers import Cluster
 from clients import RECORD_BYTES, Clients, Figures, prefixed
 from tools import output
 
 BACKLOG_RECORDS = 2_000_000
-CONSUMERS = 10
-
-
-def produce_100(clients: Clients, cluster: Cluster) -> Figures:
-    return clients.produce(cluster, cluster.topic(6), 6, clients.count(3_000_000), 100)
 
 
 def backlog(clients: Clients, cluster: Cluster) -> Figures:
@@ -65,19 +58,6 @@ def transactions(clients: Clients, cluster: Cluster) -> Figures:
     return {**found, "cpu_us": window.end()["cpu_s"] / found["count"] * 1e6}
 
 
-def fan_out(clients: Clients, cluster: Cluster) -> Figures:
-    """Ten consumers read one topic while it is written. The figures count the bytes that all of them get."""
-    topic, count = cluster.topic(), clients.count(300_000)
-    with concurrent.futures.ThreadPoolExecutor(CONSUMERS) as pool:
-        window = cluster.window()
-        readers = [pool.submit(clients.consume, cluster, topic, count) for _ in range(CONSUMERS)]
-        clients.produce(cluster, topic, 1, count, RECORD_BYTES)
-        for reader in readers:
-            reader.result()
-    used, gigabytes = window.end(), CONSUMERS * count * RECORD_BYTES / 1e9
-    return {"mb_per_s": gigabytes * 1e3 / used["seconds"], "cpu_s_per_gb": used["cpu_s"] / gigabytes}
-
-
 def replicated(clients: Clients, cluster: Cluster) -> Figures:
     """One partition, so that each node is only a leader or only a follower."""
     topic = cluster.topic()
@@ -103,8 +83,8 @@ def latency(clients: Clients, cluster: Cluster) -> Figures:
 
 def warm_up(clients: Clients, cluster: Cluster) -> Figures:
     """A first load of each shape. It creates the files of Ottla's write-ahead log, and makes Kafka's JVM compile its code."""
-    clients.lean(cluster, "produce", cluster.topic(), "--batch-bytes", 100, seconds=3)
+    found = requests(clients, cluster)
     topic = cluster.topic()
-    clients.lean(cluster, "produce", topic, "--batch-bytes", 16_384, "--record-bytes", RECORD_BYTES, seconds=3)
+    clients.lean(cluster, "produce", topic, "--batch-bytes", 16_384, "--record-bytes", RECORD_BYTES, seconds=2)
     clients.lean(cluster, "fetch", topic, "--preload-mb", 0, "--partition-max-bytes", 65_536, seconds=1)
-    return {}
+    return found
