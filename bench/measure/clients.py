@@ -75,6 +75,8 @@ class Clients:
     def __init__(self, tools: Tools, generator: pathlib.Path, folder: pathlib.Path, scale: float) -> None:
         self.tools, self.generator, self.folder, self.scale = tools, generator, folder, scale
         self.certificates = folder / "certificates"
+        # The time that kafkajs computes between two awaited sends. Each such load replaces this guess.
+        self.kafkajs_pause_us = 400.0
         self.jvm: subprocess.Popen[str] | None = None
 
     def seconds(self, full: float) -> float:

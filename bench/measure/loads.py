@@ -71,7 +71,9 @@ def awaited(clients: Clients, cluster: Cluster) -> Figures:
 
     def load() -> float:
         text = output("env", f"NODE_PATH={clients.tools.node_modules}", "node", HERE / "awaited.js", cluster.addresses, topic, count)
-        return float(count * RECORD_BYTES / 1e6 / json.loads(text)["seconds"])
+        measured = json.loads(text)
+        clients.kafkajs_pause_us = measured["busy_us"]
+        return float(count * RECORD_BYTES / 1e6 / measured["seconds"])
 
     found = costs(clients, cluster, count, load)
     require_records(cluster, topic, 1, count)

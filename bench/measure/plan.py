@@ -61,16 +61,17 @@ def rounds(nodes: str, cell: str, measure: Measure, variants: str, seconds: floa
 
 
 def warm_up(nodes: str) -> Step:
-    return Step(nodes, WARM_UP, throughput.warm_up, "KON", 11, counts=False)
+    """Its time includes the start of the nodes."""
+    return Step(nodes, WARM_UP, throughput.warm_up, "KON", 30 if nodes == THREE else 15, counts=False)
 
 
 def send_steps(nodes: str, suffix: str, count: int, seconds: float) -> list[Step]:
     """The limit runs in turn with the brokers, so that both meet the disk in the same state."""
     awaited = Step(nodes, f"awaited{suffix}", loads.awaited, BOTH_PROMISES, seconds)
     return [awaited._replace(variants="K", counts=False),
-            *[awaited, Step(nodes, awaited.cell, functools.partial(sends.limit, nodes=count, pause_us=sends.KAFKAJS_PAUSE_US), "L", 3),
+            *[awaited, Step(nodes, awaited.cell, functools.partial(sends.limit, nodes=count, pauses=True), "L", 4),
               Step(nodes, f"lean_send{suffix}", sends.lean, "O", 4),
-              Step(nodes, f"lean_send{suffix}", functools.partial(sends.limit, nodes=count, pause_us=0), "L", 3)] * ROUNDS]
+              Step(nodes, f"lean_send{suffix}", functools.partial(sends.limit, nodes=count, pauses=False), "L", 3)] * ROUNDS]
 
 
 def spread(settings: tuple[str, ...], records: int) -> Measure:
@@ -82,8 +83,9 @@ def hiccup(nodes: str, cell: str, fault: followers.Fault, variants: str, leads_q
 
 
 STEPS = [
-    *[Step(NEW, "start", scale.start, "KO", 8)] * ROUNDS,
-    Step(NEW, "recovery", scale.recovery, "KO", 26),
+    Step(NEW, "start", scale.start, "KO", 20),
+    *[Step(NEW, "start", scale.start, "O", 4)] * 2,
+    Step(NEW, "recovery", scale.recovery, "KO", 40),
     Step(NEW, "partitions", scale.partitions, "O", 38),
     *[Step(NEW, "slow_sync", loads.slow_sync, "O", 10, WANTED)] * ROUNDS,
 
@@ -124,16 +126,16 @@ STEPS = [
     hiccup(THREE, "follower_frozen_quorum", followers.frozen, "KO", leads_quorum=True),
     hiccup(THREE, "follower_slow", followers.slow_disk, "O"),
     # These come last: a JVM that starts again is cold.
-    Step(THREE, "kill", failover.kill_quorum_leader, "KO", 35),
-    Step(THREE, "kill", failover.kill_other_leader, "KO", 35),
+    Step(THREE, "kill", failover.kill_quorum_leader, "KO", 45),
+    Step(THREE, "kill", failover.kill_other_leader, "KO", 45),
     Step(THREE, "kill", failover.kill_quorum_leader, "O", 10),
     Step(THREE, "kill", failover.kill_other_leader, "O", 10),
 
     Step(SOAK, "soak", scale.soak, "O", scale.SOAK_S),
 
-    Step(DEFAULTS, "freeze", failover.freeze, "KO", 45),
+    Step(DEFAULTS, "freeze", failover.freeze, "KO", 70),
     Step(SHORT_SESSION, "freeze_short", failover.freeze, "O", 30),
-    Step(NAMESPACES, "cut", failover.cut, "KO", 45),
+    Step(NAMESPACES, "cut", failover.cut, "KO", 70),
     hiccup(NAMESPACES, "follower_cut", followers.cut_off, "KO"),
 ]
 CELLS = list(dict.fromkeys(step.cell for step in STEPS if step.cell != WARM_UP))

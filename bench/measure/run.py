@@ -32,7 +32,7 @@ from results import as_text
 import harness
 
 # A sample may take this many times as long as it should, and some seconds more.
-PATIENCE, PATIENCE_S = 5, 60
+PATIENCE, PATIENCE_S = 5, 120
 # The time limit of the samples that run at the same time.
 WAITING_S = 600
 # Left for the removal of the nodes and their files.

@@ -9,16 +9,15 @@ from brokers import Cluster
 from clients import RECORD_BYTES, Clients, Figures
 from tools import HERE, output
 
-# kafkajs computes about so long between an acknowledgement and its next request.
-KAFKAJS_PAUSE_US = 200
 LIMIT_SENDS = 3_000
 PIPELINE_RATE, PIPELINE_S = 300, 6
 
 
-def limit(clients: Clients, _: Cluster, nodes: int, pause_us: int) -> Figures:
+def limit(clients: Clients, _: Cluster, nodes: int, pauses: bool) -> Figures:
     """Runs limit_send.c. The CPU beside kafkajs needs its pause, and the time beside the lean client needs none."""
+    pause_us = clients.kafkajs_pause_us if pauses else 0
     send_us, cpu_us = map(float, output(clients.tools.limit_send, clients.folder, nodes, clients.count(LIMIT_SENDS), pause_us).split())
-    return {"send_us": send_us, "cpu_us": cpu_us}
+    return {"send_us": send_us, "cpu_us": cpu_us, "pause_us": pause_us}
 
 
 def lean(clients: Clients, cluster: Cluster) -> Figures:
