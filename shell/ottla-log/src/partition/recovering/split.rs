@@ -50,6 +50,15 @@ impl<E: Env> RecoveringLog<E> {
             return Ok(false);
         };
         if let Some((_, batch)) = repaired {
+            // A truncation in the middle of a batch removes the whole batch, and the next append begins at the truncation offset.
+            // That append is no damaged copy of the removed records, even if it would fill their offsets exactly.
+            let mut base_offset = [0; 8];
+            let read = source.read_exact_at(&mut base_offset, bytes.start);
+            read.map_err(DiskError::at("read", &path))?;
+            if !is_complete && next_base.is_none() && i64::from_be_bytes(base_offset) == synced.end
+            {
+                return Ok(false);
+            }
             file.write_all_at(&batch, bytes.start).map_err(DiskError::at("write", &path))?;
             tracing::warn!(path = %path.display(), byte = bytes.start, "mended a damaged header of a batch; check the disk");
         } else if bytes.end < size || is_complete || next_base.is_some() {

@@ -202,6 +202,23 @@ fn a_recovery_keeps_the_batches_after_the_damage_in_the_last_file() {
     assert_eq!(node.disk.read_file(&segment(9), 1 << 20).unwrap(), bytes[..second]);
 }
 
+/// Goal: the record that follows a truncation in the middle of a batch does not count as a damaged copy of that batch.
+#[test]
+fn a_record_after_a_truncation_within_a_batch_is_recovered_once() {
+    let node = Node::start(&Node::filled().stop(Stop::InOrder));
+    let append = |values: &[&[u8]]| {
+        let appended = node.log().append(batch(values, 5), &AppendOptions::client(0, 5)).unwrap();
+        node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
+    };
+    append(&[&[12; 1000], &[13; 1000]]);
+    node.log().truncate_to(13).unwrap();
+    append(&[&[99; 100]]);
+    node.sim.advance(Duration::from_millis(1500));
+    assert!(node.disk.read_file(&segment(12), 1 << 20).unwrap().len() < 1000, "it is flushed");
+    let node = Node::start(&node.stop(Stop::Killed));
+    assert_eq!(numbers(&node.log()), Vec::from_iter((0..12).chain([99])));
+}
+
 fn start_without_flush(disk: &SimDisk) -> Node {
     Node::start_with(disk, |one| DataDirOptions { flush: FlushMode::None, ..one })
 }
@@ -257,7 +274,8 @@ fn a_start_completes_an_append_of_which_a_segment_has_a_part() {
         batch.build()
     });
     let options = AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
-    node.log().append(fetched.concat().into(), &options).unwrap();
+    let appended = node.log().append(fetched.concat().into(), &options).unwrap();
+    node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
     let disk = node.disk.after(&LossPlan::kill());
     let stored = disk.read_file(&segment(12), 1 << 20).unwrap();
     disk.replace_file(&segment(12), &[&stored[..], &fetched[0]].concat()).unwrap();
