@@ -301,7 +301,7 @@ impl<E: Env> DataDir<E> {
         all
     }
 
-    /// Waits until all entries below `lsn` are durable. In `flush=none` it writes them.
+    /// Waits until all entries below `lsn` are durable. In `flush=none` that means written to the page cache.
     ///
     /// # Errors
     /// If the directory goes offline first.
@@ -312,7 +312,7 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.wait_durable(lsn).await
     }
 
-    /// Waits until all entries below `lsn` survive a power cut. In `flush=none` it writes and syncs them.
+    /// Waits until all entries below `lsn` survive a power cut. In `flush=none` it syncs them.
     ///
     /// # Errors
     /// If the directory goes offline first, or the process is stopping.
@@ -342,8 +342,8 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.stable()
     }
 
-    /// Starts the write of entries that were appended with `defer_write`. The calling task writes them itself with `flush=none`, or
-    /// if the write is small and the disk is fast. Otherwise the writer's thread does. [`DataDir::wait_durable`] reports errors.
+    /// Starts the write of entries that were appended with `defer_write`. The calling task writes them itself if the write is
+    /// small and the disk is fast. Otherwise the writer's thread does. [`DataDir::wait_durable`] reports errors.
     pub async fn commit(&self) {
         self.inner.volume.wal.commit().await;
     }

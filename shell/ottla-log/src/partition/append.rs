@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use super::{LogState, MovedOffset, PartitionLog};
 use crate::config::LogConfig;
 use crate::fault::{AppendError, LogError};
-use crate::options::{AppendOptions, Appended, DirIndex, FlushMode, RecordsBuffer};
+use crate::options::{AppendOptions, Appended, DirIndex, RecordsBuffer};
 use crate::producers::{BatchMemory, EndMarker, Producers, SequenceCheck, end_marker};
 use crate::segment::is_out_of_reach;
 use crate::validate::{BatchOrigin, BatchRules, Depth, OFFSET_MAX, Validated, assign, validate};
@@ -87,10 +87,7 @@ impl<E: Env> PartitionLog<E> {
             self.delete_before(local_log_start);
         }
         if !options.defer_write {
-            match self.volume.options.flush {
-                FlushMode::Wal => self.volume.wal.kick(),
-                FlushMode::None => self.volume.wal.write_staged()?,
-            }
+            self.volume.wal.kick();
         }
         if replicated && !appended.duplicate {
             self.notify(MovedOffset::LogEnd);

@@ -11,8 +11,9 @@ use ottla_plant::{Plant, planted};
 
 use super::flush::piece_end;
 use super::{FlushError, LogState, PartitionLog};
-use crate::disk::unsynced::SyncWork;
+use crate::disk::unsynced::{SyncWork, Unsynced};
 use crate::error::DiskError;
+use crate::lazy::Lazy;
 use crate::options::FlushMode;
 use crate::write::wal::DirectAppendResult;
 
@@ -20,6 +21,8 @@ use crate::write::wal::DirectAppendResult;
 /// both [`BACKLOG_BYTES`] and this multiple of the append's own size.
 const BACKLOG_FACTOR: u64 = 8;
 const BACKLOG_BYTES: u64 = 1 << 20;
+/// With `flush=none`, a new log gets its folder early once it has about this many bytes. Logs with few records need none yet.
+const EARLY_FLUSH_BYTES: u64 = 64 << 10;
 
 impl<E: Env> PartitionLog<E> {
     pub(super) fn append_batches_directly(&self) -> Result<DirectAppendResult, DiskError> {
@@ -33,35 +36,61 @@ impl<E: Env> PartitionLog<E> {
         let Some(mut written) = self.files.try_lock() else {
             return Ok(DirectAppendResult::Refused);
         };
-        let wal = &self.volume.wal;
-        let (end, removed, may_have_strays) = {
+        let is_durable = self.volume.options.flush == FlushMode::Wal;
+        let end = {
             let state = self.state.lock();
-            let is_cut =
-                state.wal.truncation_lsn > wal.checkpointed_lsn() && !planted(Plant::CutForgotten);
-            // Only the flusher creates folders, because it also moves away old folders with the same name.
-            let can_append = !state.deleted && !is_cut && state.file_work.has_folder;
-            if !state.file_work.has_folder && self.volume.options.flush == FlushMode::Wal {
+            if !state.file_work.has_folder && (is_durable || has_large_write(&state)) {
                 // Ask for a flush now. Until the folder exists, these records are written twice, the second time in a burst that
                 // delays acknowledgements.
                 self.volume.awaits_flush.store(true, Ordering::Release);
-                wal.flush_wanted.notify_one();
+                self.volume.wal.flush_wanted.notify_one();
             }
+            if is_durable && (has_large_backlog(&state) || begins_epoch(&state)) {
+                return Ok(DirectAppendResult::Refused);
+            }
+            state.offsets.log_end
+        };
+        self.write_outside_pass(end, &mut written)
+    }
+
+    /// Sees to it that the records that are durable are in segments too, while the flusher cannot begin a pass. Returns false if
+    /// that takes work which only a pass may do.
+    pub(crate) fn write_durable_batches(&self) -> Result<bool, DiskError> {
+        let offsets = self.state.lock().offsets;
+        if offsets.flushed_end >= offsets.durable_end {
+            return Ok(true);
+        }
+        match self.write_outside_pass(offsets.durable_end, &mut self.files.lock()) {
+            // The partition was deleted, which has dropped its records from memory.
+            _ if self.state.lock().deleted => Ok(true),
+            written => Ok(written? != DirectAppendResult::Refused),
+        }
+    }
+
+    /// Writes the batches below `end` to segments. This may run at any moment of a checkpoint, so it refuses a log that needs more
+    /// than new bytes at its end.
+    fn write_outside_pass(
+        &self,
+        end: i64,
+        written: &mut Lazy<Unsynced>,
+    ) -> Result<DirectAppendResult, DiskError> {
+        let wal = &self.volume.wal;
+        let (removed, may_have_strays) = {
+            let state = self.state.lock();
+            let is_cut =
+                state.wal.truncation_lsn > wal.checkpointed_lsn() && !planted(Plant::CutForgotten);
+            // Only a pass creates folders, because it also moves away old folders with the same name.
+            let can_append = !state.deleted && !is_cut && state.file_work.has_folder;
             if !can_append || state.file_work.barrier_lsn > wal.stable() {
                 return Ok(DirectAppendResult::Refused);
             }
-            if self.volume.options.flush == FlushMode::Wal
-                && (has_large_backlog(&state) || begins_epoch(&state))
-            {
-                return Ok(DirectAppendResult::Refused);
-            }
-            let work = &state.file_work;
-            (state.offsets.log_end, work.removed.to_vec(), work.may_have_strays)
+            (state.file_work.removed.to_vec(), state.file_work.may_have_strays)
         };
-        self.remove_segment_files(&removed, &mut written)?;
+        self.remove_segment_files(&removed, written)?;
         if may_have_strays {
-            self.remove_strays(&mut written)?;
+            self.remove_strays(written)?;
         }
-        match self.write_batches(end, &mut written) {
+        match self.write_batches(end, written) {
             Ok(_) => {}
             Err(FlushError::NotDurable(_)) => return Ok(DirectAppendResult::Refused),
             Err(FlushError::Disk(error)) => return Err(error),
@@ -91,6 +120,11 @@ impl<E: Env> PartitionLog<E> {
     }
 }
 
+/// Whether the records that are only in memory are enough to be worth an early flush.
+fn has_large_write(state: &LogState) -> bool {
+    piece_end(state, EARLY_FLUSH_BYTES) < i64::MAX
+}
+
 /// Whether a direct append would mostly write records that are already durable in the write-ahead log. All appends would wait for
 /// that, so these records are left to the flusher. Direct appends then begin after the flusher's next pass.
 fn has_large_backlog(state: &LogState) -> bool {
@@ -111,3 +145,6 @@ fn begins_epoch(state: &LogState) -> bool {
     let latest = state.derived.epochs.latest();
     latest.is_some_and(|latest| latest.start_offset >= state.offsets.durable_end)
 }
+
+#[cfg(test)]
+mod tests;

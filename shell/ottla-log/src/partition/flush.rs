@@ -172,7 +172,7 @@ impl<E: Env> PartitionLog<E> {
     fn flush_end(&self, state: &mut LogState) -> i64 {
         let wal = &self.volume.wal;
         let offsets = state.offsets;
-        let is_direct = state.wal.direct_append_lsn > wal.flushed()
+        let is_direct = state.wal.direct_append_lsn > wal.checkpointed_lsn()
             && offsets.flushed_end >= offsets.durable_end;
         if is_direct && offsets.flushed_end < offsets.log_end {
             self.mark_dirty(state);

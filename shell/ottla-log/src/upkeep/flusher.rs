@@ -1,5 +1,6 @@
 //! The flusher: the background loop of a data directory. It copies batches from memory to segments, writes checkpoints, applies
-//! retention, and frees staging buffers. It has its own thread and never acknowledges records.
+//! retention, and frees staging buffers. It has its own thread, shares larger flushes with the directory's workers, and never
+//! acknowledges records.
 //!
 //! One *pass* flushes all partitions with new batches. It first waits until the staged entries are durable, so that the segments
 //! get few records that the write-ahead log lacks. A checkpoint is a pass over all partitions that also syncs their files, and then
@@ -9,7 +10,9 @@
 //! once it is done, and each step is idempotent.
 
 mod checkpoint_timer;
+mod disk_waits;
 mod halt;
+mod pass;
 mod retention;
 mod schedule;
 
@@ -22,8 +25,9 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 
 use self::checkpoint_timer::CheckpointTimer;
+use self::halt::{flush_with, may_continue, or_halt};
+use self::pass::FlushPass;
 pub(crate) use self::retention::{expire_producers, run_retention};
-use self::schedule::FlushSchedule;
 use crate::disk::trouble::DiskTask;
 use crate::disk::unsynced::{SyncWork, Unsynced};
 use crate::error::DiskError;
@@ -42,8 +46,6 @@ const TICK: Duration = Duration::from_secs(1);
 
 /// How often a clean shutdown tries to write the remaining entries. The pauses between the attempts grow, to five seconds in total.
 const CLOSE_TRIES: usize = 12;
-/// How long a pass backs off if it needs entries to be durable and the write-ahead log cannot be written.
-const LOG_PAUSE: Duration = Duration::from_millis(100);
 
 /// Age at which entries are flushed while the disk is short of space.
 const SHORT_FLUSH_MS: u64 = 1_000;
@@ -153,8 +155,8 @@ impl<E: Env> Flusher<E> {
             free_space(&self.volume);
             // Update the pacer, so that it learns the normal duration of a write even while no background work runs.
             drop(self.volume.pacer());
-            if !self.space.is_short() {
-                wal.prepare();
+            if !self.space.is_short() && wal.wants_spare() {
+                self.wait_for_disk(|volume| volume.wal.prepare()).await;
             }
             if self.needs_buffers() {
                 // Free buffers that are already flushed first. That may postpone the next flush, which then makes larger writes.
@@ -166,7 +168,7 @@ impl<E: Env> Flusher<E> {
                 livelock.reset();
             }
             let position = (wal.next_lsn(), wal.flushed(), wal.checkpointed_lsn());
-            if !self.may_continue(&mut livelock, position) {
+            if !may_continue(&self.volume, &mut livelock, position) {
                 return;
             }
             let done = match self.due() {
@@ -282,69 +284,25 @@ impl<E: Env> Flusher<E> {
         self.end_pass(from);
         if planted(Plant::WalRecycledEarly) {
             let recycled = self.volume.wal.checkpointed(from);
-            return self.or_halt(recycled);
+            return or_halt(&self.volume, recycled);
         }
         Ok(())
     }
 
     /// Flushes the partitions that have new batches or pending changes to their files.
     async fn flush_dirty(&mut self) -> Result<(), Halt> {
-        let wal = &self.volume.wal;
         let now = self.volume.env.now();
-        let bytes = wal.next_lsn().saturating_sub(wal.flushed());
         let age = now.since(std::mem::replace(&mut self.last_began, now));
-        let mut schedule = FlushSchedule::new(now, bytes, age, self.volume.options.flush_bytes);
         self.volume.awaits_flush.store(false, Ordering::Release);
         let dirty = std::mem::take(&mut *self.volume.dirty.lock());
-        for (at, number) in dirty.iter().enumerate() {
-            let Some(partition) = self.registry.by_number(*number) else { continue };
-            let flushed = self.flush_in_pieces(&partition, &mut schedule).await;
-            if partition.id().topic_id != Uuid::ONE {
-                self.checkpoint_timer.note_flush(now);
-            }
-            self.grown.extend(partition.has_size_limit().then_some(*number));
-            self.cached.push(partition);
-            if flushed.is_err() {
-                // The failed flush has put this partition back on the dirty list. Put the partitions after it back too.
-                self.volume.dirty.lock().extend_from_slice(&dirty[at + 1..]);
-                return flushed;
-            }
+        let logs = Vec::from_iter(dirty.into_iter().filter_map(|log| self.registry.by_number(log)));
+        if logs.iter().any(|log| log.id().topic_id != Uuid::ONE) {
+            self.checkpoint_timer.note_flush(now);
         }
-        Ok(())
-    }
-
-    /// Flushes a partition in pieces with pauses between them. Writes the rest at once as soon as the pass becomes urgent.
-    async fn flush_in_pieces(
-        &mut self,
-        partition: &Arc<PartitionLog<E>>,
-        schedule: &mut FlushSchedule,
-    ) -> Result<(), Halt> {
-        let mut livelock = LivelockDetector::new();
-        let mut written = 0;
-        while !self.is_urgent() {
-            if !self.may_continue(&mut livelock, written) {
-                return Err(Halt::Offline);
-            }
-            let bytes_max = schedule.bytes_max(self.volume.env.now());
-            let piece = self.flush_with(|| partition.flush_piece(bytes_max)).await?;
-            written += piece.bytes;
-            if let Some(pause) = schedule.note_write(self.volume.env.now(), piece.bytes) {
-                self.volume.env.sleep(pause).await;
-            }
-            if piece.is_last {
-                return Ok(());
-            }
-        }
-        self.flush_with(|| partition.flush(None)).await.map(drop)
-    }
-
-    /// Whether the pass is urgent, because appends or a shutdown may soon have to wait for it.
-    fn is_urgent(&self) -> bool {
-        let wal = &self.volume.wal;
-        let options = &self.volume.options;
-        let is_behind = wal.next_lsn().saturating_sub(wal.flushed()) >= 2 * options.flush_bytes;
-        let is_troubled = self.must_retry || self.space.is_short() || wal.is_stalled();
-        is_behind || is_troubled || wal.was_busy() || wal.is_sealed() || wal.is_half_full()
+        self.grown.extend(logs.iter().filter(|log| log.has_size_limit()).map(|log| log.number()));
+        self.cached.extend_from_slice(&logs);
+        let is_troubled = self.must_retry || self.space.is_short();
+        FlushPass::new(Arc::clone(&self.volume), logs, age, is_troubled).run().await
     }
 
     /// Writes all batches to segments, syncs them, replaces the checkpoint, then frees files of the write-ahead log.
@@ -364,7 +322,7 @@ impl<E: Env> Flusher<E> {
         self.checkpoint_timer.note_checkpoint(began, self.volume.env.now());
         self.end_pass(from);
         let recycled = self.volume.wal.checkpointed(from);
-        self.or_halt(recycled)?;
+        or_halt(&self.volume, recycled)?;
         if self.volume.awaits_checkpoint.swap(false, Ordering::AcqRel) {
             self.flush_dirty().await?;
         }
@@ -392,14 +350,15 @@ impl<E: Env> Flusher<E> {
         let mut builder = Builder::new();
         let flushed = self.registry.all();
         for partition in &flushed {
-            self.flush_with(|| partition.flush(Some(&mut builder))).await?;
+            flush_with(&self.volume, || partition.flush(Some(&mut builder))).await?;
             self.cached.push(Arc::clone(partition));
         }
         // Recovery replays no entry before the checkpoint. So the manifest must first have the changes that those entries made to
         // the list of missing ranges.
         let volume = Arc::clone(&self.volume);
         let save = || volume.losses.save(volume.env.disk(), &volume.manifest, volume.wal.stable());
-        self.flush_with(|| save()?.map_or(Ok(()), |lsn| Err(FlushError::NotDurable(lsn)))).await?;
+        flush_with(&self.volume, || save()?.map_or(Ok(()), |lsn| Err(FlushError::NotDurable(lsn))))
+            .await?;
         let mut header = CheckpointHeader {
             directory: self.epoch_id.directory,
             epoch: self.epoch_id.epoch,
@@ -417,12 +376,20 @@ impl<E: Env> Flusher<E> {
         self.volume.wal.check()?;
         // Also sync the partitions that were deleted during this pass. The checkpoint lists them, and a power cut may undo their
         // deletion.
-        let deleted = flushed.into_iter().filter(|partition| partition.is_deleted());
-        let partitions = self.registry.all().into_iter().chain(deleted);
-        let synced = sync_all(&self.volume, partitions, &mut self.written);
-        let synced = if planted(Plant::SyncErrorSwallowed) { Ok(()) } else { synced };
-        let written = synced.and_then(|()| write_checkpoint(&self.volume, &bytes));
-        self.or_halt(written)
+        let registry = Arc::clone(&self.registry);
+        let mut others = std::mem::take(&mut self.written);
+        let save = move |volume: &Volume<E>| {
+            let deleted = flushed.into_iter().filter(|partition| partition.is_deleted());
+            let synced = sync_all(volume, registry.all().into_iter().chain(deleted), &mut others);
+            let synced = if planted(Plant::SyncErrorSwallowed) { Ok(()) } else { synced };
+            // The directory may have gone offline during the syncs, which the flusher reports below.
+            let is_online = volume.wal.check().is_ok();
+            let write = |()| if is_online { write_checkpoint(volume, &bytes) } else { Ok(()) };
+            (synced.and_then(write), others)
+        };
+        let (written, others) = self.wait_for_disk(save).await;
+        self.written = others;
+        or_halt(&self.volume, written)
     }
 
     /// Makes the last passes of a clean shutdown. Gives up after a while if the disk stays full.
@@ -444,7 +411,7 @@ impl<E: Env> Flusher<E> {
         self.volume.save_losses();
         for partition in self.registry.all() {
             let saved = partition.save_indexes();
-            self.or_halt(saved)?;
+            or_halt(&self.volume, saved)?;
         }
         self.checkpoint(true).await
     }
@@ -459,37 +426,14 @@ impl<E: Env> Flusher<E> {
         wal.kick();
         let from = wal.wait_settled(staged).await?;
         self.volume.env.disk_pause().await;
-        let synced = wal.sync();
-        self.or_halt(synced)?;
+        let synced = match wal.stable() < wal.durable() {
+            true => self.wait_for_disk(|volume| volume.wal.sync()).await,
+            false => Ok(()),
+        };
+        or_halt(&self.volume, synced)?;
         let removed = remove_deleted_folders(&self.volume, from, &mut self.written);
-        self.or_halt(removed)?;
+        or_halt(&self.volume, removed)?;
         Ok(from)
-    }
-
-    /// Calls `flush`. If that needs more of the write-ahead log to be durable, waits for it and calls `flush` again.
-    async fn flush_with<T>(
-        &mut self,
-        mut flush: impl FnMut() -> Result<T, FlushError>,
-    ) -> Result<T, Halt> {
-        let mut livelock = LivelockDetector::new();
-        loop {
-            self.volume.wal.check()?;
-            match flush() {
-                Ok(done) => return Ok(done),
-                Err(FlushError::NotDurable(lsn)) => {
-                    if !self.may_continue(&mut livelock, lsn) {
-                        return Err(Halt::Offline);
-                    }
-                    self.volume.wal.kick();
-                    if self.volume.wal.wait_settled(lsn).await? < lsn {
-                        return Err(Halt::Later(LOG_PAUSE));
-                    }
-                    let synced = self.volume.wal.sync();
-                    self.or_halt(synced)?;
-                }
-                Err(FlushError::Disk(error)) => return Err(self.halt(&error)),
-            }
-        }
     }
 
     /// Records that all entries below `from` are in segments. Frees staging buffers until they take at most half their budget.

@@ -8,7 +8,7 @@
 //! After a transient error, such as a full disk, the writer retries the same group until it is written. Any other disk error takes
 //! the directory offline, and no append is acknowledged after it.
 //!
-//! Lock order: files -> a partition's lock for direct appends -> its files -> its state -> staging or the workers' queue. No lock
+//! Lock order: the turn to sync -> files -> a partition's lock for direct appends -> its files -> its state -> staging or the workers' queue. No lock
 //! is held across an await.
 
 mod admission;
@@ -44,7 +44,7 @@ use crate::fault::Failed;
 use crate::options::{DataDirOptions, FlushMode};
 use admission::Admission;
 use assembly::Assembler;
-use files::WalFiles;
+use files::{UnsyncedFile, WalFiles};
 use group::GROUP_ALIGNMENT;
 use large::LargeSteps;
 use lifecycle::WalLifecycle;
@@ -104,6 +104,8 @@ pub(crate) struct Wal<E: Env> {
     failed_group: Mutex<Option<FailedGroup>>,
     linger: Mutex<Linger>,
     files: Mutex<WalFiles<E::Disk>>,
+    /// Held by the task that syncs the files (`flush=none`).
+    sync_turn: Mutex<()>,
     file_facts: FileFacts,
     positions: LsnWatermarks,
     /// Tasks that wait until a position is durable.
@@ -158,6 +160,7 @@ impl<E: Env> Wal<E> {
             failed_group: Mutex::default(),
             linger: Mutex::default(),
             files: Mutex::new(files),
+            sync_turn: Mutex::default(),
             file_facts: FileFacts::default(),
             positions: LsnWatermarks::new(start_lsn),
             waiters: Waiters::default(),
@@ -228,7 +231,6 @@ impl<E: Env> Wal<E> {
         // Let a worker start the direct append early, but only if the writer is busy. An idle writer is about to write the records
         // itself, which saves a thread switch.
         if author.run_mark.unwritten_bytes >= self.direct_append_bytes_min
-            && self.flush == FlushMode::Wal
             && self.durable() < staged.lsn - length
             && self.write_ahead(head.number, (author.partition)())
         {
@@ -298,25 +300,26 @@ impl<E: Env> Wal<E> {
     }
 
     /// Syncs written entries in `flush=none`. In `flush=wal` each write is durable already.
+    ///
+    /// The sync runs without the lock on the files. It may take as long as the disk stalls, and no append must wait for that.
     pub(crate) fn sync(&self) -> Result<(), DiskError> {
         if self.flush == FlushMode::Wal {
             return Ok(());
         }
-        self.with_files(|files| {
-            // After a failed sync the next one may succeed, because the kernel reports lost bytes only once. So a failure takes the
-            // log offline under this lock, and no other task can trust a later sync.
-            if self.is_offline() {
-                return Ok(());
-            }
-            let written = self.durable();
-            let synced = files.sync();
-            match &synced {
-                Ok(()) => self.positions.synced.store(written, Ordering::Release),
-                Err(error) if error.passes() => {}
-                Err(error) => self.fail(error),
-            }
-            synced
-        })
+        // After a failed sync the next one may succeed, because the kernel reports lost bytes only once. So a failure takes the log
+        // offline under this lock, and no other task can trust a later sync.
+        let _turn = self.sync_turn.lock();
+        if self.is_offline() {
+            return Ok(());
+        }
+        let (written, unsynced) = self.with_files(|files| (self.durable(), files.take_unsynced()));
+        let synced = unsynced.iter().try_for_each(UnsyncedFile::sync);
+        match &synced {
+            Ok(()) => self.positions.synced.store(written, Ordering::Release),
+            Err(error) if error.passes() => self.with_files(|files| files.put_back(unsynced)),
+            Err(error) => self.fail(error),
+        }
+        synced
     }
 
     /// The position below which all entries survive a power cut.

@@ -49,6 +49,8 @@ pub struct LogLifeOutcome {
     pub read_back: usize,
     pub cuts: u32,
     pub kills: u32,
+    /// Whether the log has reported a gap for the flipped bit.
+    pub has_gap: bool,
     /// Virtual time of the run.
     pub took_ms: u64,
     /// Hash of the run's events: equal for equal runs.
@@ -68,6 +70,7 @@ struct LogLifeJob {
     is_faulty: AtomicBool,
     /// Whether a bit of a segment was flipped.
     is_flipped: AtomicBool,
+    has_gap: AtomicBool,
     /// Progress on each topic since the process last started.
     progress: Mutex<Vec<WorkerProgress>>,
 }
@@ -90,6 +93,7 @@ pub fn run(seed: u64) -> LogLifeOutcome {
         wrong: Mutex::default(),
         is_faulty: AtomicBool::new(false),
         is_flipped: AtomicBool::new(false),
+        has_gap: AtomicBool::new(false),
         progress: Mutex::new(vec![WorkerProgress::default(); topics]),
     });
     let mut outcome = LogLifeOutcome::default();
@@ -105,6 +109,7 @@ pub fn run(seed: u64) -> LogLifeOutcome {
         outcome.observed += life.observed.len();
     }
     outcome.violations = std::mem::take(&mut *job.wrong.lock());
+    outcome.has_gap = job.has_gap.load(Ordering::Relaxed);
     outcome.took_ms = sim.now().as_millis();
     outcome.trace_hash = sim.trace_hash();
     outcome

@@ -32,12 +32,17 @@ fn a_log_violates_no_invariant_with_all_operations_and_faults() {
     assert_no_violations(Scenario::LogLife, 0, 20);
 }
 
-/// In these seeds the flipped bit hits records that were written after the last checkpoint. Only their batch may be lost, and the
-/// log must report that loss when it is opened.
+/// In about one seed of a hundred, the flipped bit hits records that were written after the last checkpoint. Only their batch may be
+/// lost, and the log must report that loss when it is opened. Each search begins at such a seed, but changes of the code move them.
 #[test]
 fn a_flipped_bit_costs_one_batch_that_the_start_names() {
-    for seed in [83, 102, 145] {
-        assert_no_violations(Scenario::LogLife, seed, 1);
+    for start in [128, 151, 228] {
+        let has_gap = |seed| {
+            let outcome = log_life::run(seed);
+            assert_eq!(outcome.violations, [], "seed {seed}");
+            outcome.has_gap
+        };
+        assert!((start..start + 500).any(has_gap), "no flipped bit has cost a record");
     }
 }
 

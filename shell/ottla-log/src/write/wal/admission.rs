@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::{StageError, Urgency, Wal};
 use crate::fault::Failed;
-use crate::options::{DataDirOptions, FlushMode};
+use crate::options::DataDirOptions;
 
 /// Large appends of clients wait if more WAL groups than this are queued for the disk. That is enough to keep the disk busy, and
 /// few enough that a small append between them becomes durable soon.
@@ -151,8 +151,7 @@ impl<E: Env> Wal<E> {
 
     /// Whether so many bytes wait for the disk that large appends of clients must wait.
     pub(super) fn is_behind(&self) -> bool {
-        self.flush == FlushMode::Wal
-            && self.next_lsn().saturating_sub(self.durable()) >= self.admission.ahead_bytes
+        self.next_lsn().saturating_sub(self.durable()) >= self.admission.ahead_bytes
     }
 
     /// Wakes the flusher to make room.

@@ -9,6 +9,7 @@
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ottla_env::{Disk, File, OpenOptions};
 use ottla_plant::{Plant, planted};
@@ -37,8 +38,20 @@ pub(crate) fn parse_file_name(name: &str) -> Option<u64> {
     (digits.len() == 20).then(|| digits.parse().ok()).flatten()
 }
 
+/// A file with WAL groups that were not synced yet (`flush=none`).
+pub(crate) struct UnsyncedFile<F> {
+    file: Arc<F>,
+    path: PathBuf,
+}
+
+impl<F: File> UnsyncedFile<F> {
+    pub(crate) fn sync(&self) -> Result<(), DiskError> {
+        self.file.sync_data().map_err(DiskError::at(SYNC, &self.path))
+    }
+}
+
 struct CurrentFile<F> {
-    file: F,
+    file: Arc<F>,
     path: PathBuf,
     position: u64,
     bytes: u64,
@@ -73,8 +86,8 @@ pub(crate) struct WalFiles<D: Disk> {
     current: Option<CurrentFile<D::File>>,
     /// Oldest first.
     full: VecDeque<FullFile>,
-    /// Full files that were not synced yet (`flush=none`).
-    unsynced: Vec<(D::File, PathBuf)>,
+    /// Oldest first.
+    unsynced: Vec<UnsyncedFile<D::File>>,
     free: Vec<FreeFile>,
     newest: Option<NewestWriter>,
 }
@@ -159,6 +172,12 @@ impl<D: Disk> WalFiles<D> {
         let written = current.file.write_all_at(group, current.position);
         written.map_err(DiskError::at("write", &current.path))?;
         current.position += length;
+        if self.flush == FlushMode::None
+            && !self.unsynced.last().is_some_and(|last| Arc::ptr_eq(&last.file, &current.file))
+        {
+            let file = Arc::clone(&current.file);
+            self.unsynced.push(UnsyncedFile { file, path: current.path.clone() });
+        }
         Ok(())
     }
 
@@ -188,15 +207,14 @@ impl<D: Disk> WalFiles<D> {
         self.folder.join(SPARE)
     }
 
-    /// Syncs all written WAL groups, for `flush=none`.
-    pub(crate) fn sync(&mut self) -> Result<(), DiskError> {
-        for (file, path) in self.unsynced.drain(..) {
-            file.sync_data().map_err(DiskError::at(SYNC, &path))?;
-        }
-        match &self.current {
-            Some(current) => current.file.sync_data().map_err(DiskError::at(SYNC, &current.path)),
-            None => Ok(()),
-        }
+    /// Takes the files that were written since the last call. The caller syncs them.
+    pub(crate) fn take_unsynced(&mut self) -> Vec<UnsyncedFile<D::File>> {
+        std::mem::take(&mut self.unsynced)
+    }
+
+    /// Returns files from [`WalFiles::take_unsynced`] whose sync must be repeated.
+    pub(crate) fn put_back(&mut self, unsynced: Vec<UnsyncedFile<D::File>>) {
+        self.unsynced.splice(..0, unsynced);
     }
 
     /// Recycles or removes the files whose entries are all below `lsn`.
@@ -230,9 +248,6 @@ impl<D: Disk> WalFiles<D> {
             return Ok(());
         }
         if let Some(full) = self.current.take() {
-            if self.flush == FlushMode::None {
-                self.unsynced.push((full.file, full.path.clone()));
-            }
             self.full.push_back(FullFile {
                 end_lsn: start_lsn,
                 path: full.path,
@@ -243,6 +258,7 @@ impl<D: Disk> WalFiles<D> {
         let bytes = self.obtain(&path, padded)?;
         match self.begin(&path) {
             Ok(file) => {
+                let file = Arc::new(file);
                 self.current = Some(CurrentFile { file, path, position: 0, bytes });
                 if let Some(newest) = &mut self.newest {
                     newest.note(&self.disk, &self.folder, start_lsn, bytes);

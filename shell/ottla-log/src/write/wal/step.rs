@@ -61,7 +61,7 @@ impl<E: Env> Wal<E> {
         }
         let began = self.env.now();
         let staged = self.next_lsn();
-        match self.append_directly(&large) {
+        match self.append_directly(&large, bytes) {
             Ok(stored) => {
                 if self.flush == FlushMode::Wal && !stored.is_empty() {
                     self.linger.lock().note_step(self.next_lsn() - self.durable());
@@ -199,17 +199,14 @@ impl<E: Env> Wal<E> {
     }
 
     /// Makes the direct appends of these partitions. Returns those that succeeded, sorted by log number. After a transient disk
-    /// error the write-ahead log takes the records instead, and the flusher writes them to segments later.
+    /// error the write-ahead log takes the records instead, and the flusher writes them to segments later. `bytes` is the size of
+    /// the step.
     fn append_directly(
         self: &Arc<Self>,
         large: &LargePartitions,
+        bytes: usize,
     ) -> Result<DirectPartitions, DiskError> {
-        let results = match self.flush {
-            FlushMode::Wal => self.append_and_sync_all(large),
-            FlushMode::None => {
-                large.iter().map(|(_, partition)| partition.append_directly()).collect()
-            }
-        };
+        let results = self.append_all(large, bytes);
         let mut stored = DirectPartitions::new();
         for ((number, _), result) in large.iter().zip(results) {
             match result {

@@ -1,7 +1,8 @@
-//! The threads that write and sync the segments of different partitions in parallel, for direct appends.
+//! The threads that write and sync the segments of different partitions in parallel.
 //!
-//! They do two kinds of work. While the WAL writer is busy with one step, they write the large appends of the next step to their
-//! segments. And in a step with direct appends of several partitions, they share the writes and syncs with the writer.
+//! They do three kinds of work. While the WAL writer is busy with one step, they write the large appends of the next step to their
+//! segments. In a step with direct appends of several partitions, they share the writes and syncs with the writer. And they write
+//! the partitions of the flusher's larger passes.
 //!
 //! Workers only save time. The writer does every part of its step that no worker has begun, so a step never waits for a thread to
 //! be started or scheduled. The simulator depends on that: it has one thread, and runs no worker during a step.
@@ -10,21 +11,26 @@
 //! (WAL).
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_env::{Env, Task};
 use ottla_plant::{Plant, planted};
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use super::Wal;
 use super::run::{DirectAppendResult, LargePartitions, Staged};
 use crate::error::DiskError;
+use crate::options::FlushMode;
 
 /// Limit for the workers of a data directory. They mostly wait for the disk, so the number of processors does not limit them. A
 /// worker is started when there is work and no idle one.
 const WORKERS_MAX: usize = 32;
+/// A step without syncs gets one thread for each so many bytes. Waking a thread costs more than it saves on a smaller share.
+const UNSYNCED_SHARE_BYTES: usize = 256 << 10;
 
 /// The workers of a data directory, and the jobs that wait for them.
 #[derive(Default)]
@@ -34,7 +40,7 @@ pub(super) struct SegmentWorkers {
 
 #[derive(Default)]
 struct WorkersState {
-    /// At most one job for each partition, and [`WORKERS_MAX`] for the current step.
+    /// At most one job for each partition, [`WORKERS_MAX`] for the current step, and a few for the flusher's pass.
     jobs: VecDeque<SegmentJob>,
     /// Numbers of the partitions whose [`SegmentJob::WriteAhead`] is queued or running.
     writing_ahead: Vec<u64>,
@@ -51,11 +57,14 @@ enum SegmentJob {
     WriteAhead(u64, Arc<dyn Staged>),
     /// Helps with the direct appends of the writer's current step.
     JoinStep(Arc<StepWork>),
+    /// Writes partitions of the flusher's pass, or waits for the disk in the flusher's place.
+    Flush(Pin<Box<dyn Future<Output = ()> + Send>>),
 }
 
 /// The direct appends of one step. Each thread takes the next partition until none is left.
 struct StepWork {
     partitions: LargePartitions,
+    flush: FlushMode,
     /// One for each partition. A thread holds the lock while it works on that partition.
     results: Vec<Mutex<Option<Result<DirectAppendResult, DiskError>>>>,
     next: AtomicUsize,
@@ -93,17 +102,45 @@ impl<E: Env> Wal<E> {
         true
     }
 
-    /// Writes and syncs the segments of these partitions in parallel. Returns their results in the same order.
-    pub(super) fn append_and_sync_all(
+    /// Asks a worker to do work of the flusher. The work is dropped if there is no worker, or once the log has ended.
+    pub(crate) fn flush_on_worker(
+        self: &Arc<Self>,
+        work: Pin<Box<dyn Future<Output = ()> + Send>>,
+    ) {
+        let mut state = self.workers.state.lock();
+        if state.is_stopped {
+            return;
+        }
+        let idle = self.take_worker(&mut state);
+        if state.tasks.is_empty() {
+            return;
+        }
+        state.jobs.push_back(SegmentJob::Flush(work));
+        drop(state);
+        idle.inspect(|worker| worker.notify_one());
+    }
+
+    /// Writes the segments of these partitions in parallel, and syncs them in `flush=wal`. The step has `bytes` in all. Returns the
+    /// results in the order of the partitions.
+    pub(super) fn append_all(
         self: &Arc<Self>,
         partitions: &LargePartitions,
-    ) -> Vec<Result<DirectAppendResult, DiskError>> {
+        bytes: usize,
+    ) -> SmallVec<[Result<DirectAppendResult, DiskError>; 1]> {
+        let threads = match self.flush {
+            FlushMode::Wal => partitions.len(),
+            FlushMode::None => partitions.len().min(bytes / UNSYNCED_SHARE_BYTES),
+        };
+        if threads <= 1 {
+            return partitions.iter().map(|(_, one)| append(&**one, self.flush)).collect();
+        }
         let work = Arc::new(StepWork {
             partitions: partitions.clone(),
+            flush: self.flush,
             results: partitions.iter().map(|_| Mutex::new(None)).collect(),
             next: AtomicUsize::new(0),
         });
-        for _ in 1..partitions.len().min(WORKERS_MAX + 1) {
+        for _ in 1..threads.min(WORKERS_MAX + 1) {
             let mut state = self.workers.state.lock();
             if state.is_stopped {
                 break;
@@ -117,7 +154,7 @@ impl<E: Env> Wal<E> {
         work.take_part();
         // Wait in reverse order. The last partition was begun last, so once it is done, the others usually are too.
         (0..partitions.len()).rev().for_each(|index| work.complete(index));
-        self.workers.state.lock().jobs.retain(|job| matches!(job, SegmentJob::WriteAhead(..)));
+        self.workers.state.lock().jobs.retain(|job| !matches!(job, SegmentJob::JoinStep(_)));
         // Replace each result with a placeholder instead of taking it. If the slot were empty, a late worker would write that
         // partition again.
         let take =
@@ -172,6 +209,7 @@ impl<E: Env> Wal<E> {
             };
             match job {
                 Some(SegmentJob::JoinStep(work)) => work.take_part(),
+                Some(SegmentJob::Flush(work)) => work.await,
                 Some(SegmentJob::WriteAhead(number, partition)) => {
                     // Ignore a transient error. The writer runs into the same problem and handles it.
                     if let Err(error) = partition.append_directly()
@@ -201,14 +239,18 @@ impl StepWork {
     /// Writes and syncs one partition, or waits for the thread that does so.
     fn complete(&self, index: usize) {
         let (_, partition) = &self.partitions[index];
-        self.results[index].lock().get_or_insert_with(|| {
-            let answer = partition.append_directly()?;
-            if answer != DirectAppendResult::Refused && !planted(Plant::StoredNotSynced) {
-                partition.sync()?;
-            }
-            Ok(answer)
-        });
+        self.results[index].lock().get_or_insert_with(|| append(&**partition, self.flush));
     }
+}
+
+/// Makes the direct append of one partition.
+fn append(partition: &dyn Staged, flush: FlushMode) -> Result<DirectAppendResult, DiskError> {
+    let answer = partition.append_directly()?;
+    let is_written = answer != DirectAppendResult::Refused;
+    if is_written && flush == FlushMode::Wal && !planted(Plant::StoredNotSynced) {
+        partition.sync()?;
+    }
+    Ok(answer)
 }
 
 #[cfg(test)]

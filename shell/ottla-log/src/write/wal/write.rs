@@ -58,8 +58,7 @@ pub(super) struct FileFacts {
 }
 
 impl<E: Env> Wal<E> {
-    /// The loop of the writer's thread. Ends after [`Wal::close`] or when the log goes offline. In `flush=none` it only
-    /// retries failed writes.
+    /// The loop of the writer's thread. Ends after [`Wal::close`] or when the log goes offline.
     pub(crate) async fn run_writer(self: Arc<Self>) {
         loop {
             let idle = self.durable() == self.next_lsn();
@@ -120,11 +119,6 @@ impl<E: Env> Wal<E> {
         if staged == 0 || self.is_stalled() {
             return;
         }
-        if self.flush == FlushMode::None {
-            // An error takes the directory offline. `wait_durable` reports it.
-            let _offline = self.write_staged();
-            return;
-        }
         let is_small = staged <= SMALL_STEP_BYTES_MAX
             || staged < INLINE_BYTES_MAX && !self.large_steps.lock().has_streams(self.durable());
         if !is_small || !self.pace.is_quick() || planted(Plant::AckBeforeDurable) {
@@ -144,11 +138,9 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// Wakes the writer's thread (`flush=wal`).
+    /// Wakes the writer's thread.
     pub(crate) fn kick(&self) {
-        if self.flush == FlushMode::Wal {
-            self.writer.wake.notify_one();
-        }
+        self.writer.wake.notify_one();
     }
 
     /// Wakes the writer's thread if entries wait. A task may have ended between its append and its commit.
@@ -268,12 +260,14 @@ impl<E: Env> Wal<E> {
         self.file_facts.wants_spare.store(files.wants_spare(), Ordering::Release);
     }
 
+    /// Whether [`Wal::prepare`] has work.
+    pub(crate) fn wants_spare(&self) -> bool {
+        self.file_facts.wants_spare.load(Ordering::Acquire)
+    }
+
     /// Makes the next file ahead of time, so that no append waits while its zeroes are written. Ignores a full disk:
     /// the write that needs the file will report it.
     pub(crate) fn prepare(&self) {
-        if !self.file_facts.wants_spare.load(Ordering::Acquire) {
-            return;
-        }
         let spare = self.with_files(|files| files.wants_spare().then(|| files.spare()));
         let Some((path, bytes)) = spare else { return };
         let disk = self.env.disk();
@@ -286,17 +280,14 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// Waits until all entries below `lsn` are durable. In `flush=none` it writes them. In `flush=wal` it does not
-    /// start the write: call [`Wal::commit`] or [`Wal::kick`] first.
+    /// Waits until all entries below `lsn` are durable (`flush=wal`) or written (`flush=none`). It does not start the write: call
+    /// [`Wal::commit`] or [`Wal::kick`] first.
     ///
     /// # Errors
     /// If the directory goes offline first.
     pub(crate) async fn wait_durable(self: &Arc<Self>, lsn: u64) -> Result<(), Failed> {
         if self.durable() >= lsn {
             return Ok(());
-        }
-        if self.flush == FlushMode::None {
-            self.write_staged()?;
         }
         self.wait_until(lsn, || false).await;
         if self.durable() >= lsn { Ok(()) } else { Err(self.failure()) }
@@ -308,9 +299,6 @@ impl<E: Env> Wal<E> {
     /// # Errors
     /// If the directory goes offline first.
     pub(crate) async fn wait_settled(self: &Arc<Self>, lsn: u64) -> Result<u64, Failed> {
-        if self.flush == FlushMode::None {
-            self.write_staged()?;
-        }
         self.wait_until(lsn, || self.is_stalled()).await;
         let durable = self.durable();
         if durable < lsn {
@@ -367,7 +355,7 @@ struct WakeIfBehind<'a, E: Env>(&'a Wal<E>);
 impl<E: Env> Drop for WakeIfBehind<'_, E> {
     fn drop(&mut self) {
         let wal = self.0;
-        if wal.durable() < wal.next_lsn() && wal.flush == FlushMode::Wal {
+        if wal.durable() < wal.next_lsn() {
             if wal.files.is_locked() {
                 // Another task holds the lock on the files, and will wake the writer's thread when it unlocks them.
                 return;

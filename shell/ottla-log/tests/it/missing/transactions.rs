@@ -4,6 +4,7 @@
 //! Recovery achieves this with *gap fillers*: small segments with the transaction markers of the missing files.
 
 use ottla_env::sim::{DiskFault, Errno, Random};
+use ottla_log::AppendError;
 use ottla_protocol::records::control;
 
 use super::put_back::{adopt, export_without_checkpoints, move_by_copy, move_by_hand};
@@ -43,8 +44,13 @@ impl History {
                 let options = BatchOptions { transactional: true, base_sequence, ..options };
                 (keyed(options, &[(0, Some(&[0; 1000]))]), BatchOrigin::Client)
             };
-            let appended =
-                log.append(records, &AppendOptions { origin, ..AppendOptions::client(0, 1) });
+            let options = AppendOptions { origin, ..AppendOptions::client(0, 1) };
+            let appended = loop {
+                match log.append(records.clone(), &options) {
+                    Err(AppendError::Busy) => node.sim.block_on(node.dirs.main().wait_for_space()),
+                    appended => break appended,
+                }
+            };
             node.sim.block_on(node.dirs.main().wait_durable(appended.unwrap().lsn)).unwrap();
             if step == 0 {
                 // Once the log has a folder, large records go only to its segments.

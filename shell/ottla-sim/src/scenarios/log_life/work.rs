@@ -213,6 +213,7 @@ fn read_all<E: Env>(job: &LogLifeJob, log: &Arc<PartitionLog<E>>) -> Result<Read
     let high_watermark = offsets.high_watermark;
     // The log may have a gap only if a bit was flipped, and then only one.
     let gap = log.gaps().into_iter().find(|_| job.is_flipped.load(Ordering::Relaxed));
+    job.has_gap.fetch_or(gap.is_some(), Ordering::Relaxed);
     let lost = gap.map_or(0..0, |gap| gap.offsets);
     let mut found = ReadLog { log_start, high_watermark, lost, records: Vec::new() };
     let mut from = found.past_lost(log_start);

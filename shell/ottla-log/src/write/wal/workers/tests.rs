@@ -60,7 +60,7 @@ async fn direct_append_step<E: Env>(
     let partitions = Arc::new(Partitions { together, ..Partitions::default() });
     let step: LargePartitions =
         (0..count).map(|number| (number, Arc::clone(&partitions) as Arc<dyn Staged>)).collect();
-    let answers = wal.append_and_sync_all(&step).into_iter().map(Result::unwrap).collect();
+    let answers = wal.append_all(&step, 0).into_iter().map(Result::unwrap).collect();
     wal.join_workers().await;
     let syncs = *partitions.syncs.lock();
     (answers, syncs)
