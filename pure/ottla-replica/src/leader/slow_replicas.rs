@@ -143,8 +143,10 @@ impl Leader {
         let pause_ms = if others_advance { check.pause_ms } else { 0 };
         for follower in &mut self.followers {
             let is_member = self.isr.maximal_contains(follower.id);
+            // Only an advance ends a stall. So a follower that has not fetched yet must not count as behind an empty log, or it would
+            // leave and rejoin the ISR at every check until the first record.
             let is_behind = follower.end.max(self.high_watermark) < majority_end
-                || !is_member && follower.end < majority_end;
+                || !is_member && follower.end.max(0) < majority_end;
             let is_busy = follower.end == UNKNOWN || check.advancing.contains(&follower.id);
             let behind_ms = match is_behind && (check.is_awaited || !is_member) {
                 true if is_busy => (pause_ms + BUSY_FACTOR - 1) / BUSY_FACTOR,

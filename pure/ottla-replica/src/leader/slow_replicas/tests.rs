@@ -45,20 +45,23 @@ struct Partition {
 
 impl Partition {
     fn new(count: i32, min_insync: usize) -> Partition {
+        let mut partition = Partition::empty(count, &Vec::from_iter(1..=count), min_insync);
+        partition.run(1000);
+        partition
+    }
+
+    /// A partition whose leader has just been elected. No follower has fetched yet.
+    fn empty(count: i32, isr: &[i32], min_insync: usize) -> Partition {
         let replicas: Vec<i32> = (1..=count).collect();
-        let state = PartitionState {
-            replicas: &replicas,
-            isr: &replicas,
-            leader_epoch: 0,
-            partition_epoch: 0,
-        };
+        let state =
+            PartitionState { replicas: &replicas, isr, leader_epoch: 0, partition_epoch: 0 };
         let log =
             LeaderLogOffsets { high_watermark: 0, durable_end: 0, log_end: 0, epoch_start: 0 };
         let settings = LeaderSettings { lag_max_ms: 30_000, min_insync };
         let leader = Leader::new(0, IsrMember::bare(1), &state, &log, settings, &mut Vec::new());
         let writers =
             vec![Writer { write_ms: 2, batch: i64::MAX / 2, ..Writer::default() }; replicas.len()];
-        let mut partition = Partition {
+        Partition {
             leader,
             replicas,
             writers,
@@ -74,9 +77,7 @@ impl Partition {
             slow_disk: None,
             is_lag_expected: false,
             slowed_ms: Vec::new(),
-        };
-        partition.run(1000);
-        partition
+        }
     }
 
     fn writes_take(&mut self, id: usize, write_ms: i64) -> &mut Partition {
@@ -432,4 +433,12 @@ fn a_leader_hands_over_for_a_slow_disk_and_not_for_one_stall() {
     assert_eq!(partition.changes, []);
     // With two replicas there is no leadership transfer, because the ISR needs the slow replica anyway.
     assert_eq!(Partition::new(2, 1).writes_take(1, 200).run(10_000).successors, []);
+}
+
+#[test]
+fn a_follower_that_comes_late_to_an_empty_log_joins_once() {
+    let mut partition = Partition { in_flight_max: 0, ..Partition::empty(3, &[1, 2], 2) };
+    partition.writes_take(3, FROZEN).run(10_000).writes_take(3, 2).run(10_000);
+    let changes = Vec::from_iter(partition.changes.into_iter().map(|(_, isr)| isr));
+    assert_eq!(changes, [[1, 2, 3]]);
 }
