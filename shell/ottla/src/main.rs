@@ -43,7 +43,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
-    ottla_env::os::return_freed_memory_early();
     ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
     NodeBuild::name_own_commit(env!("OWN_COMMIT"));
     if let Some(exit) = server_scripts::run().or_else(drop_in::run_schema_registry) {

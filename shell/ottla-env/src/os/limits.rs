@@ -55,16 +55,6 @@ pub fn use_small_pages() {
     huge_pages::restrict();
 }
 
-/// Makes the allocator (mimalloc) return freed memory to the system after 100 ms instead of a second, unless the environment has
-/// `MIMALLOC_PURGE_DELAY`. The buffers of large requests and fetches differ in size, so a new one often does not fit where an old
-/// one was. A busy node would hold a second's worth of those gaps, which is a third of its memory.
-pub fn return_freed_memory_early() {
-    /// `mi_option_purge_delay`, for which the bindings have no name. It lies between two options that they have.
-    const PURGE_DELAY: libmimalloc_sys::mi_option_t = libmimalloc_sys::mi_option_use_numa_nodes - 1;
-    // SAFETY: the call only stores a number, which other threads may read as the old or the new one.
-    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, 100) }
-}
-
 /// Call before a worker goes to sleep. Collects memory of this thread's heap that other threads
 /// freed, so that it can be returned to the system. The allocator itself does so only when the
 /// thread asks for more memory of the same size.
@@ -119,20 +109,5 @@ mod huge_pages {
         let opened = open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
         let length = opened.and_then(|file| rustix::io::read(file, &mut text)).unwrap_or(0);
         str::from_utf8(&text[..length]).is_ok_and(|text| text.contains("[madvise]"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    /// Goal: a new version of the allocator that renumbers its options does not get a delay as the value of another option.
-    #[test]
-    fn only_the_purge_delay_of_the_allocator_changes() {
-        // SAFETY: the call only reads an option, and all of these exist.
-        let read =
-            || Vec::from_iter((0..32).map(|at| unsafe { libmimalloc_sys::mi_option_get(at) }));
-        let before = read();
-        super::return_freed_memory_early();
-        let changes = before.into_iter().zip(read()).filter(|(old, new)| old != new);
-        assert_eq!(Vec::from_iter(changes), [(1000, 100)]);
     }
 }
