@@ -8,8 +8,8 @@
 //! After a transient error, such as a full disk, the writer retries the same group until it is written. Any other disk error takes
 //! the directory offline, and no append is acknowledged after it.
 //!
-//! Lock order: the turn to sync -> files -> a partition's lock for direct appends -> its files -> its state -> staging or the workers' queue. No lock
-//! is held across an await.
+//! Lock order: the turn to sync -> files -> a partition's lock for direct appends -> its files -> its state -> staging or the
+//! workers' queue. No lock is held across an await.
 
 mod admission;
 mod assembly;

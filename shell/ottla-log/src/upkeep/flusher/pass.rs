@@ -100,7 +100,7 @@ impl<E: Env> FlushPass<E> {
         let mut has_asked_for_help = false;
         while let Some(log) = self.next_log() {
             match self.flush_in_pieces(&log).await {
-                // Each thread adds at most one more, and only after it has written enough to be the cause of the delay.
+                // Each thread adds at most one more, and only if it had records to write.
                 Ok(bytes) if !has_asked_for_help && bytes > 0 && self.is_late() => {
                     has_asked_for_help = true;
                     self.add_worker();
@@ -174,5 +174,5 @@ impl<E: Env> Drop for WorkerGuard<E> {
 
 /// The flusher itself writes a pass that is smaller than the usual one divided by this.
 const SMALL_PASS_PARTS: u64 = 4;
-/// Limit for the workers of one pass. One writes about a gigabyte a second.
+/// Limit for the workers of one pass.
 const WORKERS_MAX: usize = 8;

@@ -2,7 +2,7 @@
 //!
 //! They do three kinds of work. While the WAL writer is busy with one step, they write the large appends of the next step to their
 //! segments. In a step with direct appends of several partitions, they share the writes and syncs with the writer. And they write
-//! the partitions of the flusher's larger passes.
+//! the partitions of the flusher's larger passes, and make its syncs.
 //!
 //! Workers only save time. The writer does every part of its step that no worker has begun, so a step never waits for a thread to
 //! be started or scheduled. The simulator depends on that: it has one thread, and runs no worker during a step.
