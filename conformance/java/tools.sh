@@ -27,7 +27,7 @@ check "producer-perf-test" "50000 records sent" run $t.ProducerPerformance --top
 check "consumer-perf-test" "50000" run $t.ConsumerPerformance --topic "tools-perf-$n" --num-records 50000 --bootstrap-server "$b"
 check "cluster cluster-id" "Cluster ID: " run $t.ClusterTool cluster-id --bootstrap-server "$b"
 
-# Kafka's own tool reads the files. The broker writes segments in the background, so this waits for the first one.
+# Kafka's own tool reads the files.
 dump() { run $t.DumpLogSegments "$@" >"$conf.dump" 2>&1; local rc=$?; cut -c 1-300 "$conf.dump" | head -n 100000; rm -f "$conf.dump"; return $rc; }
 sound() { # pattern of an error, arguments of dump-log: prints `sound N lines`, or the error
   local fault=$1; shift
@@ -38,11 +38,19 @@ sound() { # pattern of an error, arguments of dump-log: prints `sound N lines`, 
 }
 if [ -n "${DATA_DIR:-}" ]; then
   p=$DATA_DIR/tools-perf-$n-0
-  for _ in $(seq 1 150); do [ -s "$p/00000000000000000000.index" ] && break; sleep 0.2; done
+  # The broker writes segments in the background, up to 10 s after the acknowledgement. So wait for the last record.
+  last_batch() {
+    local deadline=$((SECONDS + 120))
+    until dump --files "$(find "$p" -name '*.log' | sort | tail -n 1)" | grep "lastOffset: 49999 "; do
+      [ $SECONDS -lt $deadline ] || { echo "the last segment lacks the last record"; return 1; }
+      sleep 1
+    done
+  }
+  check "dump-log: the last record reaches its segment" "lastOffset" last_batch
   logs=$(find "$p" -name '*.log' | sort | paste -sd,)
   sealed=$(find "$p" -name '*.log' | sort | sed '$d;s/log$/index/' | paste -sd,)
   times=$(find "$p" -name '*.log' | sort | sed '$d;s/log$/timeindex/' | paste -sd,)
-  check "dump-log --deep-iteration of every segment" "sound [0-9]{5}" sound "isvalid: false|isValid: false|Exception|[Cc]orrupt" --deep-iteration --files "$logs"
+  check "dump-log --deep-iteration of every segment" "sound [5-9][0-9]{4} " sound "isvalid: false|isValid: false|Exception|[Cc]orrupt" --deep-iteration --files "$logs"
   check "dump-log --index-sanity-check" "sound" sound "Exception|[Mm]ismatch|[Cc]orrupt|failed" --index-sanity-check --files "$sealed"
   check "dump-log --verify-index-only" "sound" sound "Exception|[Mm]ismatch|[Cc]orrupt|Found" --verify-index-only --files "$sealed,$times"
   check "dump-log --cluster-metadata-decoder" "sound" sound "Exception|isvalid: false|Error" --cluster-metadata-decoder --files "$(find "$DATA_DIR/__cluster_metadata-0" -name '*.log' | sort | paste -sd,)"
