@@ -11,8 +11,10 @@ const STALL_MIN_MS: i64 = 60_000;
 #[derive(Debug, Clone, Copy)]
 pub struct StallClock {
     finished: i64,
-    /// The time of the last sample that showed progress, or no work.
+    /// The time of the last sample that showed progress, or no work. Each pause since then has been added to it.
     since_ms: i64,
+    /// The time of the last sample or pause.
+    checked_ms: i64,
     /// The time of the last sample that showed progress.
     moved_ms: Option<i64>,
     /// The longest recent wait for a finished record. It shrinks with each quicker one.
@@ -32,11 +34,25 @@ pub struct QueueWork {
 
 impl StallClock {
     pub fn new(now_ms: i64, work: QueueWork) -> Self {
-        Self { finished: work.finished, since_ms: now_ms, moved_ms: None, slowest_ms: 0 }
+        Self {
+            finished: work.finished,
+            since_ms: now_ms,
+            checked_ms: now_ms,
+            moved_ms: None,
+            slowest_ms: 0,
+        }
+    }
+
+    /// Leaves out the time since the last sample or pause, because the partition had no worker. Otherwise a worker that starts after
+    /// a break would be reported during its first job.
+    pub fn pause(&mut self, now_ms: i64) {
+        self.since_ms += now_ms - self.checked_ms;
+        self.checked_ms = now_ms;
     }
 
     /// Adds a sample. Returns the length of the stall in milliseconds, or `None` if the partition is not stalled.
     pub fn sample(&mut self, now_ms: i64, work: QueueWork, lock_ms: i64) -> Option<i64> {
+        self.checked_ms = now_ms;
         let waited_ms = now_ms - self.since_ms;
         let has_moved = work.finished != self.finished;
         if has_moved {

@@ -185,6 +185,30 @@ fn health_names_a_queue_whose_worker_is_restarted_during_each_job() {
 }
 
 #[test]
+fn the_time_without_a_worker_is_no_stall() {
+    for jobs_before in [1, 5] {
+        World::run(10, 1, async |world| {
+            world.create_topic("t", 1).await;
+            let admin = Admin::new(world.client());
+            admin.start_share_group(&GROUP, &"t".into(), 1).await.unwrap();
+            write(world, 0, jobs_before).await;
+            let mut first = worker(world);
+            finish(&mut first, 1).await;
+            world.env.sleep(Duration::from_secs(6)).await;
+            first.close().await;
+            world.env.sleep(Duration::from_secs(42)).await;
+            write(world, 0, 3).await;
+            let mut second = worker(world);
+            assert_eq!(second.poll_up_to(1, MINUTE).await.unwrap().len(), 1);
+            world.env.sleep(Duration::from_secs(25)).await;
+            assert_eq!(named(&admin, "stand still").await, [""; 0]);
+            world.env.sleep(MINUTE).await;
+            assert_eq!(named(&admin, "stand still").await, ["t-0 of g"]);
+        });
+    }
+}
+
+#[test]
 fn a_worker_of_another_topic_is_no_worker_of_a_queue() {
     World::run(8, 1, async |world| {
         let admin = Admin::new(world.client());

@@ -141,6 +141,10 @@ impl<E: Env> HostedPartition<E> {
     /// A shutdown first sets its flag and then reads this offset. Here the order is the opposite, so at least one of the two sees
     /// the other.
     pub fn acknowledge_early(&self, last_offset: i64) -> bool {
+        // The shutdown may have begun during the append. It must not report this batch as acknowledged and lost.
+        if self.replica.node_wide.is_stopping() {
+            return false;
+        }
         self.replica.acknowledged_end.fetch_max(last_offset + 1, Ordering::SeqCst);
         !self.replica.node_wide.is_stopping()
     }

@@ -32,12 +32,12 @@ pub(crate) struct QueueStall {
 pub(super) struct KnownStalls {
     led: Vec<QueueStall>,
     unfetched: Vec<QueueStall>,
-    /// The clock of each queue, with the time of its last sample.
+    /// The clock of each queue, with the last time at which the queue had a worker.
     clocks: BTreeMap<ShareStateKey, (StallClock, i64)>,
 }
 
-/// A queue is unloaded when its last worker disconnects. Its clock lasts this much longer, or else a worker that is killed and
-/// restarted during each job would never be reported.
+/// A queue is unloaded when its last worker disconnects. Its clock is paused, and kept for this long, or else a worker that is
+/// killed and restarted during each job would never be reported.
 const CLOCK_KEPT_MS: i64 = 60_000;
 
 impl<E: Env> QueueDriver<E> {
@@ -51,15 +51,19 @@ impl<E: Env> QueueDriver<E> {
         let mut stalls = Vec::new();
         let mut waiting = BTreeSet::new();
         let mut clocks = std::mem::take(&mut self.stalls.lock().clocks);
-        clocks.retain(|_, (_, sampled_ms)| now_ms - *sampled_ms < CLOCK_KEPT_MS);
+        clocks.retain(|_, (_, worked_ms)| now_ms - *worked_ms < CLOCK_KEPT_MS);
         for queue in self.all() {
             let sampled = queue.step(|state| {
                 Some((state.machine.as_ref()?.work(state.upper), state.settings.rules.lock_ms))
             });
             let Some((work, lock_ms)) = sampled else { continue };
-            let (clock, sampled_ms) =
+            let (clock, worked_ms) =
                 clocks.entry(queue.key.clone()).or_insert((StallClock::new(now_ms, work), now_ms));
-            *sampled_ms = now_ms;
+            let has_workers = self.has_workers(&queue.key);
+            match has_workers {
+                true => *worked_ms = now_ms,
+                false => clock.pause(now_ms),
+            }
             let stall = clock.sample(now_ms, work, lock_ms);
             let group = &queue.key.group;
             if clock.has_moved_lately(now_ms) {
@@ -69,7 +73,7 @@ impl<E: Env> QueueDriver<E> {
                 waiting.insert((group.clone(), queue.key.topic_id));
             }
             if let Some(for_ms) = stall
-                && self.has_workers(&queue.key)
+                && has_workers
             {
                 stalls.push(QueueStall {
                     group: group.clone(),
@@ -81,6 +85,8 @@ impl<E: Env> QueueDriver<E> {
                 });
             }
         }
+        // This changes only the clocks of the queues that are not loaded.
+        clocks.values_mut().for_each(|(clock, _)| clock.pause(now_ms));
         stalls.iter_mut().for_each(|stall| stall.holds_up_jobs &= !moving.contains(&stall.group));
         let known = &mut *self.stalls.lock();
         known.led = stalls;
