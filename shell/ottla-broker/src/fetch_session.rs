@@ -14,14 +14,16 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::leader::FollowerGaps;
 use parking_lot::Mutex;
 
+mod idle;
 mod left_out;
 
+pub(crate) use idle::{FetchStart, IdleMark};
 pub(crate) use left_out::{LeftOut, LeftOutPartitions};
 
 /// A session that was used within this time is not evicted from a full cache. Kafka's
 /// `min.incremental.fetch.session.eviction.ms`.
 const KEPT_MIN: Duration = Duration::from_secs(120);
-/// Limit for the memory of all sessions of a node. It has room for about 700,000 partitions.
+/// Limit for the memory of all sessions of a node. It has room for about 650,000 partitions.
 const SESSIONS_BYTES_MAX: usize = 128 << 20;
 /// Memory of one partition in a session, without its topic's name: the entry, its hash and its index.
 const ENTRY_BYTES: usize = size_of::<(CachedPartitionKey, CachedPartition, [usize; 3])>();
@@ -44,7 +46,7 @@ pub(crate) struct CachedPartitionKey {
 }
 
 /// What a client requests of one partition, and what it was last sent. Kafka's class has the same name.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub(crate) struct CachedPartition {
     pub(crate) fetch_offset: i64,
     pub(crate) max_bytes: i32,
@@ -59,6 +61,7 @@ pub(crate) struct CachedPartition {
     pub(crate) next_offset: i64,
     /// The offsets in the last response to the client. `None` after an error.
     pub(crate) sent: Option<SentOffsets>,
+    pub(crate) idle: Option<IdleMark>,
 }
 
 /// Offsets that are sent again only if they have changed.
@@ -166,11 +169,21 @@ pub(crate) struct FetchSession {
     left_out: LeftOutPartitions,
     /// Index of the partition with which the next response begins.
     pub(crate) start: usize,
+    /// The last fetch that has checked all partitions. `None` if the next one must do so.
+    pub(crate) full_check: Option<FetchStart>,
 }
 
 impl FetchSession {
     pub(crate) fn id(&self) -> i32 {
         self.id
+    }
+
+    /// Removes the idle marks, unless a fetch that waits for at most `max_wait` may still use them.
+    pub(crate) fn expire_idle_marks(&mut self, fetch: FetchStart, max_wait: Duration) {
+        if !self.full_check.is_some_and(|last| last.has_marks_for(fetch, max_wait)) {
+            self.partitions.values_mut().for_each(|cached| cached.idle = None);
+            self.full_check = Some(fetch);
+        }
     }
 
     /// Upper bound of the session's memory.
@@ -332,6 +345,7 @@ impl FetchSessions {
             partitions,
             left_out: LeftOutPartitions::default(),
             start: 0,
+            full_check: None,
         });
         let bytes = session.bytes();
         let mut slots = self.slots.lock();

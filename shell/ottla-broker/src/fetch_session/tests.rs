@@ -7,8 +7,8 @@ use ottla_env::MonoTime;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{
-    CachedPartition, CachedPartitionKey, CachedPartitions, FetchContext, FetchSessions, NO_SESSION,
-    SessionRequest, UnreadablePartitions,
+    CachedPartition, CachedPartitionKey, CachedPartitions, FetchContext, FetchSessions, FetchStart,
+    IdleMark, NO_SESSION, SessionRequest, UnreadablePartitions,
 };
 
 const START: MonoTime = MonoTime(0);
@@ -27,6 +27,7 @@ fn cached_partitions(partitions: std::ops::Range<i32>) -> CachedPartitions {
         gaps: None,
         next_offset: offset,
         sent: None,
+        idle: None,
     };
     partitions.map(|partition| (key(partition), cached(0))).collect()
 }
@@ -97,6 +98,44 @@ fn partitions_can_be_added_and_removed() {
         matches!(sessions.new_context(all, START), Ok(FetchContext::Sessionless(none)) if none.is_empty())
     );
     assert_eq!(sessions.len(), 0);
+}
+
+#[test]
+fn an_idle_mark_ends_with_a_change_a_request_new_metadata_or_its_time() {
+    // Each row: (age, max.wait.ms, metadata offset), then which of three partitions are still idle. The first is named in the
+    // request, and the second has changed.
+    let table = [
+        ((99, 500, 7), vec![2]),
+        ((100, 500, 7), vec![]),
+        ((20, 20, 7), vec![]),
+        ((0, 0, 7), vec![]),
+        ((0, 500, 8), vec![]),
+    ];
+    for ((age_ms, wait_ms, metadata_offset), expected) in table {
+        let sessions = FetchSessions::new(10);
+        let id = create(&sessions, 3, START);
+        let begin = |request, time, metadata_offset| {
+            let Ok(FetchContext::Incremental(mut lease)) = sessions.new_context(request, time)
+            else {
+                panic!()
+            };
+            lease.expire_idle_marks(
+                FetchStart { time, metadata_offset },
+                Duration::from_millis(wait_ms),
+            );
+            lease
+        };
+        let mut lease = begin(request(id, 1), START, 7);
+        for cached in lease.partitions.values_mut() {
+            cached.idle = Some(IdleMark { watchers: Arc::default(), changes: 0 });
+        }
+        lease.partitions[1].idle.as_ref().unwrap().watchers.wake_all();
+        drop(lease);
+        let next = SessionRequest { added: cached_partitions(0..1), ..request(id, 2) };
+        let lease = begin(next, START + Duration::from_millis(age_ms), metadata_offset);
+        let is_idle = |at: &usize| lease.partitions[*at].idle.as_ref().is_some_and(IdleMark::holds);
+        assert_eq!(Vec::from_iter((0..3).filter(is_idle)), expected, "after {age_ms} ms");
+    }
 }
 
 /// Goal: a full cache creates no session until another is unused, or is smaller than the new one.

@@ -255,6 +255,66 @@ fn a_session_returns_only_changed_partitions() {
     everywhere!(session);
 }
 
+/// Goal: a fetch that skips an idle partition misses none of its changes, whether they come between two fetches or during one.
+#[test]
+fn a_session_notices_each_change_of_an_idle_partition() {
+    on_sim(async |place: Place<SimEnv>| {
+        let node = place.start(&[]).await;
+        let topics = ["t", "u", "v"];
+        for topic in topics {
+            node.create_topic(topic, &[]).await;
+        }
+        let mut producer = node.connect().await;
+        let mut client = node.connect().await;
+        let mut next = FetchRequest {
+            session_epoch: 0,
+            max_wait_ms: 600_000,
+            topics: topics.iter().flat_map(|topic| request(topic, 0).topics).collect(),
+            ..request("t", 0)
+        };
+        let mut ends = [0; 3];
+        for (round, at) in [0, 0, 1, 2, 2, 0, 1, 1, 0, 2].into_iter().enumerate() {
+            let produce = produce_request(topics[at], batch(BatchOptions::default(), &["a"]));
+            let response = if round % 2 == 0 {
+                tokio::join!(biased; client.call(12, &next), producer.call(9, &produce)).0
+            } else {
+                producer.call(9, &produce).await;
+                client.call(12, &next).await
+            };
+            ends[at] += 1;
+            let found = Vec::from_iter(response.responses.iter().map(|topic| {
+                let partition = &topic.partitions[0];
+                let count = values(partition.records.as_ref().unwrap()).len();
+                (&*topic.topic, partition.high_watermark, count)
+            }));
+            match round {
+                0 => assert_eq!(found, [("t", 1, 1), ("u", 0, 0), ("v", 0, 0)]),
+                _ => assert_eq!(found, [(topics[at], ends[at], 1)], "round {round}"),
+            }
+            next.session_id = response.session_id;
+            next.session_epoch += 1;
+            next.topics = request(topics[at], ends[at]).topics;
+        }
+        node.broker.shutdown().await;
+    });
+}
+
+#[test]
+fn a_fetch_that_times_out_has_the_records_that_came_during_its_wait() {
+    on_sim(async |place: Place<SimEnv>| {
+        let node = place.start(&[]).await;
+        node.create_topic("t", &[]).await;
+        let mut client = node.connect().await;
+        let greedy = FetchRequest { max_wait_ms: 2_000, min_bytes: 10_000, ..request("t", 0) };
+        let posted = client.post(12, &greedy).await;
+        place.env.sleep(Duration::from_millis(200)).await;
+        append(&node, &["a"]).await;
+        let response = client.answer::<FetchRequest>(12, posted).await;
+        assert_eq!(values(one(&response).records.as_ref().unwrap()), ["a"]);
+        node.broker.shutdown().await;
+    });
+}
+
 async fn offsets<E: Env>(place: Place<E>) {
     let node = place.start(&[]).await;
     node.create_topic("t", &[]).await;

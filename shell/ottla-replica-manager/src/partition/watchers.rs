@@ -4,7 +4,7 @@
 //! asked for. It then reads again, and decides whether that is enough.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -73,6 +73,8 @@ pub struct PartitionWatchers {
     waiting: Mutex<Vec<PartitionWatch>>,
     /// Whether `waiting` has entries, so that an append needs no lock if it has none.
     is_watched: AtomicBool,
+    /// Counts the events that wake fetches, also while none waits.
+    changes: AtomicU32,
 }
 
 struct PartitionWatch {
@@ -89,6 +91,13 @@ impl PartitionWatchers {
         self.appended.fetch_add(bytes as u64, Ordering::SeqCst);
     }
 
+    /// A number that changes after the log end offset, the high watermark or the role has. A fetch that gets it before a read need
+    /// not repeat that read while the number stays the same.
+    #[inline]
+    pub fn changes(&self) -> u32 {
+        self.changes.load(Ordering::SeqCst)
+    }
+
     /// Call this when consumers may see more records.
     pub(crate) fn progressed(&self) {
         let appended = self.appended.load(Ordering::SeqCst);
@@ -102,6 +111,7 @@ impl PartitionWatchers {
     }
 
     fn tell(&self, isolation: FetchIsolation, appended: u64) {
+        self.changes.fetch_add(1, Ordering::SeqCst);
         if !self.is_watched.load(Ordering::SeqCst) {
             return;
         }
@@ -115,6 +125,7 @@ impl PartitionWatchers {
 
     /// Wakes all fetches after the partition was deleted or changed its role.
     pub fn wake_all(&self) {
+        self.changes.fetch_add(1, Ordering::SeqCst);
         for watch in self.waiting.lock().iter() {
             watch.waiter.wake();
         }

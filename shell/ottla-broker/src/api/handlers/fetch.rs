@@ -15,7 +15,8 @@
 //! - Consumers read the tier too (`fetch/tiered.rs`). A follower gets OFFSET_MOVED_TO_TIERED_STORAGE there (KIP-405).
 //! - On controller listeners: fetches the metadata log (`ottla-quorum`).
 //!
-//! A *pass* is one read of all requested partitions. A fetch that waits makes several passes.
+//! A *pass* is one read of all requested partitions. A fetch that waits makes several passes. Each skips the partitions that are
+//! known to be idle (`fetch_session/idle.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +37,9 @@ use crate::api::context::RequestContext;
 use crate::api::fetch_response::{self, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
 use crate::api::throttle::RequestThrottle;
-use crate::fetch_session::{FetchContext, NO_SESSION, SentOffsets, UnreadablePartitions};
+use crate::fetch_session::{
+    FetchContext, FetchStart, NO_SESSION, SentOffsets, UnreadablePartitions,
+};
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWatch, reached};
 
@@ -70,6 +73,8 @@ pub(crate) async fn serve<E: Env>(
         return metadata_log(node, context, &request, phase).await;
     }
     let now = node.env.now();
+    // Read the offset before the ACLs, so that no idle mark rests on older ones.
+    let start = FetchStart { time: now, metadata_offset: node.metadata.image().next_offset };
     let access = RequestAccess::of(node, context, ApiKey::Fetch);
     let mut params = FetchParams::of(&request, context.version, &node.config.get(), access);
     if let Some(follower) = params.follower_with_slow_disk(&request) {
@@ -89,6 +94,9 @@ pub(crate) async fn serve<E: Env>(
             return Ok(fetch_response::encode(context, Some(error), NO_SESSION, empty)?);
         }
     };
+    if let FetchContext::Incremental(lease) = &mut fetch_context {
+        lease.expire_idle_marks(start, limits.deadline.unwrap_or(now).since(now));
+    }
     let mut pass = read_until_enough(node, &params, &limits, &mut fetch_context, phase).await;
     let is_throttled =
         is_waiting_for_tier(&pass) && !pass.is_urgent && pass.tier.is_throttled(&pass.fetched);
@@ -99,7 +107,8 @@ pub(crate) async fn serve<E: Env>(
         || throttle.is_some_and(|throttle| !quota::admits(throttle, pass.bytes, node.env.now()))
     {
         // Do not update the fetch session, so that a later response contains everything that this throttled one omits.
-        let session_id = if let FetchContext::Incremental(lease) = fetch_context {
+        let session_id = if let FetchContext::Incremental(mut lease) = fetch_context {
+            lease.full_check = None;
             lease.id()
         } else {
             NO_SESSION
@@ -200,7 +209,7 @@ async fn read_until_enough<E: Env>(
     fetch_context: &mut FetchContext,
     phase: &mut PhaseWatch,
 ) -> FetchPass<FileOf<E>> {
-    let pass = pass::read(node, params, fetch_context).await;
+    let mut pass = pass::read(node, params, fetch_context, Vec::new()).await;
     let Some(deadline) = limits.deadline.or(is_waiting_for_tier(&pass).then_some(limits.began))
     else {
         return pass;
@@ -208,7 +217,6 @@ async fn read_until_enough<E: Env>(
     if is_enough(&pass, limits) || fetch_context.partitions().is_empty() {
         return pass;
     }
-    drop(pass);
     let waiter = Arc::new(Waiter::default());
     let _registrations = register(node, fetch_context, &waiter, params.isolation());
     let _commits = params
@@ -221,7 +229,7 @@ async fn read_until_enough<E: Env>(
     let mut is_late = false;
     loop {
         waiter.reset();
-        let pass = pass::read(node, params, fetch_context).await;
+        pass = pass::read(node, params, fetch_context, pass.without_records()).await;
         if is_enough(&pass, limits) || is_late && !is_waiting_for_tier(&pass) {
             return pass;
         }
@@ -232,22 +240,20 @@ async fn read_until_enough<E: Env>(
             biased;
             () = waiter.arrived(i64::try_from(missing).unwrap_or(i64::MAX)) => woken_early = true,
             () = &mut timer => {
-                if !is_waiting_for_tier(&pass) {
-                    return pass;
-                }
-                if is_late {
-                    // Read once more: the downloads may have begun to queue for memory or quota, which changes the response.
-                    drop(pass);
-                    return pass::read(node, params, fetch_context).await;
+                if is_late || !is_waiting_for_tier(&pass) {
+                    break;
                 }
                 (timer, is_late) = (node.env.sleep_until(limits.began + SLOW_AFTER), true);
             }
-            () = &mut refilled, if !is_waiting_for_tier(&pass) => return pass,
+            () = &mut refilled, if !is_waiting_for_tier(&pass) => break,
             () = unthrottled(node, &pass) => {}
             () = pass.tier.loaded(&node.env) => {}
             () = reached(phase, NodePhase::Draining) => return pass,
         }
     }
+    // Read once more. Records that stay below `min.bytes` have woken nobody, and would otherwise wait for the end of the next fetch.
+    // Downloads from the tier may also have begun to queue for memory or quota, which changes the response.
+    pass::read(node, params, fetch_context, pass.without_records()).await
 }
 
 /// Waits until the replication throttle allows more records. Waits forever if it held nothing back.
@@ -274,9 +280,16 @@ fn register<E: Env>(
     waiter: &Arc<Waiter>,
     isolation: FetchIsolation,
 ) -> Vec<Registration> {
-    let keys = fetch_context.partitions().keys();
-    let found = keys.filter_map(|key| NamedTopic::from(key).partition(node, key.partition).ok());
-    found.map(|partition| partition.watchers().watch(waiter, isolation)).collect()
+    let partitions = fetch_context.partitions();
+    let mut registrations = Vec::with_capacity(partitions.len());
+    for (key, cached) in partitions.iter() {
+        if let Some(mark) = cached.idle.as_ref().filter(|mark| mark.holds()) {
+            registrations.push(mark.watchers.watch(waiter, isolation));
+        } else if let Ok(partition) = NamedTopic::from(key).partition(node, key.partition) {
+            registrations.push(partition.watchers().watch(waiter, isolation));
+        }
+    }
+    registrations
 }
 
 /// Stores in the session which offsets this response contains, and with which partition the next response begins. Returns whether

@@ -69,28 +69,31 @@ impl<E: Env> Members<E> {
         now_ms: i64,
         throttled_for: impl Fn(&HostedPartition<E>) -> Option<i64>,
     ) -> FetchSchedule<E> {
-        let mut plan = FetchSchedule { due: BTreeMap::new(), next_ms: None };
-        for (key, partition) in self.partitions.lock().iter() {
+        let mut next_ms = None;
+        let partitions = self.partitions.lock();
+        // A map is built much faster from sorted entries than by one insertion for each.
+        let mut due = Vec::with_capacity(partitions.len());
+        for (key, partition) in partitions.iter() {
             // Do not fetch for a log whose disk has failed. The leader would count the fetch as progress, although this replica
             // cannot store records.
             if partition.log.is_offline() {
                 continue;
             }
             if let Some(wait) = throttled_for(partition) {
-                plan.next_ms = plan.next_ms.into_iter().chain([now_ms + wait]).min();
+                next_ms = next_ms.into_iter().chain([now_ms + wait]).min();
                 continue;
             }
             match partition.fetch_point(now_ms) {
                 Some(point) => {
                     let partition = Arc::clone(partition);
-                    plan.due.insert(*key, DueFetch { partition, point });
+                    due.push((*key, DueFetch { partition, point }));
                 }
                 None => {
                     let pause = partition.pauses_until(now_ms);
-                    plan.next_ms = plan.next_ms.into_iter().chain(pause).min();
+                    next_ms = next_ms.into_iter().chain(pause).min();
                 }
             }
         }
-        plan
+        FetchSchedule { due: BTreeMap::from_iter(due), next_ms }
     }
 }

@@ -35,6 +35,20 @@ struct AskedPartition {
     directory: Uuid,
 }
 
+impl AskedPartition {
+    fn of<E: Env>(one: &DueFetch<E>, params: &FetcherParams) -> AskedPartition {
+        AskedPartition {
+            leader_epoch: one.point.leader_epoch,
+            offset: one.point.offset,
+            last_fetched_epoch: one.point.last_fetched_epoch,
+            log_start: one.partition.log.offsets().log_start_offset,
+            gaps: one.partition.own_gaps(),
+            max_bytes: params.partition_max_bytes,
+            directory: one.partition.log.directory_id(),
+        }
+    }
+}
+
 /// Values that are the same for all partitions in a request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FetcherParams {
@@ -66,6 +80,16 @@ impl FollowerSession {
         if self.id == NONE {
             self.requested.clear();
         }
+        // Nearly always the session has the same partitions as before, and none has to be searched for.
+        if self.requested.keys().eq(due.keys()) {
+            for ((key, one), (name, known)) in due.iter().zip(self.requested.values_mut()) {
+                let requested = AskedPartition::of(one, params);
+                if std::mem::replace(known, requested) != requested {
+                    name_partition(request, *key, name, &requested, params);
+                }
+            }
+            return;
+        }
         let removed: Vec<PartitionKey> =
             self.requested.keys().filter(|key| !due.contains_key(key)).copied().collect();
         for key in removed {
@@ -73,15 +97,7 @@ impl FollowerSession {
             forget(request, key, name, params);
         }
         for (key, one) in self.in_turn(due) {
-            let requested = AskedPartition {
-                leader_epoch: one.point.leader_epoch,
-                offset: one.point.offset,
-                last_fetched_epoch: one.point.last_fetched_epoch,
-                log_start: one.partition.log.offsets().log_start_offset,
-                gaps: one.partition.own_gaps(),
-                max_bytes: params.partition_max_bytes,
-                directory: one.partition.log.directory_id(),
-            };
+            let requested = AskedPartition::of(one, params);
             let known = self.requested.get(key).is_some_and(|(_, known)| *known == requested);
             if known {
                 continue;

@@ -15,9 +15,18 @@ use super::params::{FetchParams, FetchingClient};
 use super::{FileOf, throttle};
 use crate::api::fetch_response::{DivergingEpoch, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
-use crate::fetch_session::{CachedPartition, CachedPartitionKey};
+use crate::fetch_session::{CachedPartition, CachedPartitionKey, IdleMark};
 use crate::log::{LogGap, Offsets, ReadView};
 use crate::node::Node;
+
+/// The result of the checks.
+pub(super) enum CheckedPartition<E: Env> {
+    Visible(Visible<E>),
+    /// The client has all records.
+    Idle(IdleMark),
+    /// The client gets no records, because its log diverges, it shall read from another replica, or it is throttled.
+    Withheld,
+}
 
 /// A partition with records that the client may read.
 pub(super) struct Visible<E: Env> {
@@ -28,17 +37,17 @@ pub(super) struct Visible<E: Env> {
     pub(super) upper: i64,
 }
 
-/// Checks a request for one partition, and puts everything but records into `fetched`. `None` if there are no records
-/// to send: the client has all of them, its log diverges, it shall read from another replica, or it is throttled.
+/// Checks a request for one partition, and puts everything but records into `fetched`.
 pub(super) fn check_partition<E: Env>(
     node: &Node<E>,
     params: &FetchParams,
     key: &CachedPartitionKey,
     cached: &CachedPartition,
     fetched: &mut FetchedPartition<FileOf<E>>,
-) -> Result<Option<Visible<E>>, ErrorCode> {
+) -> Result<CheckedPartition<E>, ErrorCode> {
     check_access(params, key)?;
     let partition = NamedTopic::from(key).partition(node, key.partition)?;
+    let changes = partition.watchers().changes();
     // In Fetch every negative epoch stands for no epoch. Other APIs accept only -1.
     partition.check_leader_epoch(cached.current_leader_epoch.max(-1))?;
     check_role(node, params, &partition, cached, fetched)?;
@@ -54,7 +63,7 @@ pub(super) fn check_partition<E: Env>(
     }
     fetched.diverging = divergence(&partition, cached, &offsets)?;
     if fetched.diverging.is_some() {
-        return Ok(None);
+        return Ok(CheckedPartition::Withheld);
     }
     let is_outside = cached.fetch_offset < offsets.local_log_start_offset.get()
         || cached.fetch_offset > offsets.log_end;
@@ -65,7 +74,7 @@ pub(super) fn check_partition<E: Env>(
         && let Some(nearer) = nearer_replica(node, &partition, rack, cached.fetch_offset)
     {
         fetched.preferred_replica = nearer;
-        return Ok(None);
+        return Ok(CheckedPartition::Withheld);
     }
     if let FetchingClient::Follower { id, broker_epoch } = params.client {
         partition.fetched(FollowerFetch {
@@ -83,11 +92,16 @@ pub(super) fn check_partition<E: Env>(
         note_offsets(fetched, offsets);
         fetched.throttled_for = throttle::wait_ms(node, &partition, id);
         if fetched.throttled_for.is_some() {
-            return Ok(None);
+            return Ok(CheckedPartition::Withheld);
         }
     }
     let upper = params.visible_end(&offsets);
-    Ok((cached.fetch_offset < upper).then_some(Visible { partition, view, upper }))
+    Ok(match cached.fetch_offset < upper {
+        true => CheckedPartition::Visible(Visible { partition, view, upper }),
+        false => {
+            CheckedPartition::Idle(IdleMark { watchers: Arc::clone(partition.watchers()), changes })
+        }
+    })
 }
 
 /// Checks that this replica may serve the client. If the client is another replica, adds this log's gaps to the response.

@@ -7,13 +7,13 @@ use ottla_env::{Env, File};
 use ottla_protocol::ErrorCode;
 use ottla_replica_manager::{FetchIsolation, HostedPartition};
 
-use super::checks::{Visible, check_partition};
+use super::checks::{CheckedPartition, Visible, check_partition};
 use super::params::FetchParams;
 use super::throttle;
 use super::tiered::{TierPass, TierReads};
 use super::{FileOf, leaders, sent_offsets};
 use crate::api::fetch_response::{FetchedBytes, FetchedPartition};
-use crate::fetch_session::{CachedPartition, CachedPartitionKey, FetchContext};
+use crate::fetch_session::{CachedPartition, CachedPartitionKey, FetchContext, IdleMark};
 use crate::log::{
     ColdRead, ColdRecords, FileRun, LogGap, Offsets, ReadError, ReadOptions, ReadView, Sendable,
     Slices, WorkPiece,
@@ -36,11 +36,21 @@ pub(super) struct FetchPass<F> {
     pub(super) tier: TierPass,
 }
 
-/// Reads all partitions of a request, within its limits.
+impl<F> FetchPass<F> {
+    /// The results that the next pass may reuse. The records are dropped, because it reads them again.
+    pub(super) fn without_records(mut self) -> Vec<FetchedPartition<F>> {
+        self.fetched.retain(|fetched| fetched.bytes == 0);
+        self.fetched
+    }
+}
+
+/// Reads all partitions of a request, within its limits. The partitions that are still idle keep their results from the `previous`
+/// pass. In the first pass they have none, because an earlier response of the session has told the client their offsets.
 pub(super) async fn read<E: Env>(
     node: &Arc<Node<E>>,
     params: &FetchParams,
     fetch_context: &mut FetchContext,
+    previous: Vec<FetchedPartition<FileOf<E>>>,
 ) -> FetchPass<FileOf<E>> {
     let start = fetch_context.start();
     let is_incremental = fetch_context.is_incremental();
@@ -58,12 +68,40 @@ pub(super) async fn read<E: Env>(
         pass.fetched.reserve(count);
     }
     let mut tier = TierReads::new(params.max_bytes);
-    for step in 0..count {
-        let at = (start + step) % count;
-        let (key, cached) = partitions.get_index(at).expect("the index is below the count");
-        let left = params.max_bytes.saturating_sub(pass.bytes);
-        let mut fetched =
-            read_one(node, params, key, cached, left, pass.bytes == 0, &mut tier).await;
+    let mut previous = previous.into_iter();
+    for at in (start..count).chain(0..start) {
+        let has_previous = previous.as_slice().first().is_some_and(|fetched| fetched.place == at);
+        let previous = if has_previous { previous.next() } else { None };
+        let (key, cached) = partitions.get_index_mut(at).expect("the index is below the count");
+        if cached.idle.as_ref().is_some_and(IdleMark::holds) {
+            if let Some(fetched) = previous {
+                pass.fetched.push(fetched);
+            }
+            continue;
+        }
+        cached.idle = None;
+        let mut fetched = FetchedPartition::empty(key);
+        let outcome = match check_partition(node, params, key, cached, &mut fetched) {
+            Ok(CheckedPartition::Visible(visible)) => {
+                let left = params.max_bytes.saturating_sub(pass.bytes);
+                let options = ReadOptions {
+                    max_bytes: usize::try_from(cached.max_bytes).unwrap_or(0).min(left),
+                    min_one_batch: pass.bytes == 0,
+                    upper: visible.upper,
+                };
+                let from = cached.fetch_offset;
+                read_records(node, params, &visible, from, &options, &mut tier, &mut fetched).await
+            }
+            Ok(CheckedPartition::Idle(mark)) => {
+                cached.idle = Some(mark);
+                Ok(())
+            }
+            Ok(CheckedPartition::Withheld) => Ok(()),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = outcome {
+            fail(node, params, key, error, &mut fetched);
+        }
         fetched.place = at;
         tier.note(&fetched);
         pass.bytes += fetched.bytes;
@@ -131,73 +169,59 @@ async fn read_cold<E: Env>(
     Ok(read)
 }
 
-async fn read_one<E: Env>(
-    node: &Arc<Node<E>>,
+/// Adds the records of a partition to `fetched`, from the tier or from the local log.
+async fn read_records<E: Env>(
+    node: &Node<E>,
+    params: &FetchParams,
+    Visible { partition, view, .. }: &Visible<E>,
+    fetch_offset: i64,
+    options: &ReadOptions,
+    tier: &mut TierReads<E>,
+    fetched: &mut FetchedPartition<FileOf<E>>,
+) -> Result<(), ErrorCode> {
+    let local_from = match fetch_offset < view.offsets.local_log_start_offset.get() {
+        true => tier.read(partition, fetch_offset, options, fetched)?,
+        false => Some(fetch_offset),
+    };
+    if let Some(from) = local_from {
+        read_local(node, params, partition, view, from, options, fetched).await?;
+    }
+    if fetched.bytes > 0 {
+        params.assert_may_see(fetched.next_offset, &view.offsets);
+        if let Some(follower) = params.follower() {
+            throttle::count(node, partition, follower, fetched.bytes);
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the result of a partition with an error.
+#[cold]
+fn fail<E: Env>(
+    node: &Node<E>,
     params: &FetchParams,
     key: &CachedPartitionKey,
-    cached: &CachedPartition,
-    left: usize,
-    min_one_batch: bool,
-    tier: &mut TierReads<E>,
-) -> FetchedPartition<FileOf<E>> {
-    let mut fetched = FetchedPartition::empty(key);
-    let outcome = match check_partition(node, params, key, cached, &mut fetched) {
-        Ok(None) => return fetched,
-        Err(error) => Err(error),
-        Ok(Some(Visible { partition, view, upper })) => {
-            let own = usize::try_from(cached.max_bytes).unwrap_or(0);
-            let options = ReadOptions { max_bytes: own.min(left), min_one_batch, upper };
-            let from = match cached.fetch_offset {
-                from if from < view.offsets.local_log_start_offset.get() => {
-                    tier.read(&partition, from, &options, &mut fetched)
-                }
-                from => Ok(Some(from)),
-            };
-            let outcome = match from {
-                Ok(Some(from)) => {
-                    read_local(node, params, &partition, &view, from, &options, &mut fetched)
-                        .await
-                        .map(|()| partition)
-                }
-                other => other.map(|_| partition),
-            };
-            if fetched.bytes > 0 {
-                params.assert_may_see(fetched.next_offset, &view.offsets);
-            }
-            outcome
-        }
+    error: ErrorCode,
+    fetched: &mut FetchedPartition<FileOf<E>>,
+) {
+    *fetched = FetchedPartition {
+        error: Some(error),
+        awaits_tier: fetched.awaits_tier,
+        gaps: std::mem::take(&mut fetched.gaps),
+        ..FetchedPartition::empty(key)
     };
-    match outcome {
-        Ok(partition) => {
-            if fetched.bytes > 0
-                && let Some(follower) = params.follower()
-            {
-                throttle::count(node, &partition, follower, fetched.bytes);
-            }
-            fetched
-        }
-        Err(error) => {
-            let mut fetched = FetchedPartition {
-                error: Some(error),
-                awaits_tier: fetched.awaits_tier,
-                gaps: fetched.gaps,
-                ..FetchedPartition::empty(key)
-            };
-            if params.wants_leaders {
-                fetched.current_leader = leaders::leader_of(node, key, error);
-            }
-            // As in Kafka, the list of aborted transactions is empty for partitions that do not exist or are denied, and null for
-            // other errors.
-            if matches!(
-                error,
-                ErrorCode::UnknownTopicOrPartition
-                    | ErrorCode::UnknownTopicId
-                    | ErrorCode::TopicAuthorizationFailed
-            ) {
-                fetched.aborted = Some(Vec::new());
-            }
-            fetched
-        }
+    if params.wants_leaders {
+        fetched.current_leader = leaders::leader_of(node, key, error);
+    }
+    // As in Kafka, the list of aborted transactions is empty for partitions that do not exist or are denied, and null for other
+    // errors.
+    if matches!(
+        error,
+        ErrorCode::UnknownTopicOrPartition
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::TopicAuthorizationFailed
+    ) {
+        fetched.aborted = Some(Vec::new());
     }
 }
 

@@ -51,6 +51,7 @@ fn cached(partition: &FetchPartition) -> CachedPartition {
         gaps: gap_field::read_follower(&partition.unknown_tagged_fields),
         next_offset: partition.fetch_offset,
         sent: None,
+        idle: None,
     }
 }
 
