@@ -13,6 +13,7 @@ from tools import HERE, output
 
 RECORDS = 1_000_000
 MANY_PARTITIONS = 64
+IDLE_PARTITIONS = 600
 # Without this setting librdkafka fills one partition after the other, and its batches are large.
 SPREAD = ("-X", "sticky.partitioning.linger.ms=0")
 SMALL_BATCHES = (*SPREAD, "-X", "enable.idempotence=true", "-X", "batch.size=16384")
@@ -80,6 +81,13 @@ def awaited(clients: Clients, cluster: Cluster) -> Figures:
     # For one record, a second for a GB is as many nanoseconds as the record has bytes.
     return {"per_s": found["mb_per_s"] * 1e6 / RECORD_BYTES, "cpu_us": found["cpu_s_per_gb"] * RECORD_BYTES / 1e3,
             "machine_cpu_us": found["machine_cpu_s_per_gb"] * RECORD_BYTES / 1e3}
+
+
+def awaited_beside_idle(clients: Clients, cluster: Cluster) -> Figures:
+    """The followers also fetch partitions that get no records, as in most real clusters."""
+    cluster.topic(clients.count(IDLE_PARTITIONS))
+    clients.settle()
+    return awaited(clients, cluster)
 
 
 def capped(clients: Clients, cluster: Cluster) -> Figures:

@@ -27,7 +27,7 @@ NEEDED, WANTED = range(2)
 WARM_UP = "warm_up"
 ROUNDS = 3
 # These cells run only if `--cells` names them.
-LONG = ("unbroken", "soak", "retention", "capped", "logged_in", "follower_slow", "follower_cut")
+LONG = ("unbroken", "soak", "retention", "capped", "logged_in", "awaited_idle_3", "follower_slow", "follower_cut")
 # Kafka and Ottla, each as it ships and with the other's promise. `tables.NAMES` explains the letters.
 BOTH_PROMISES = "KOFN"
 # The earlier release runs beside these variants of Ottla.
@@ -117,6 +117,7 @@ STEPS = [
     warm_up(THREE),
     *rounds(THREE, "spread_3", spread(loads.SPREAD, 300_000), BOTH_PROMISES, 12),
     *send_steps(THREE, "_3", 3, 13),
+    *rounds(THREE, "awaited_idle_3", loads.awaited_beside_idle, "KO", 40),
     Step(THREE, "steady", failover.steady, "KO", 22, WANTED),
     *rounds(THREE, "replicated", throughput.replicated, "KO", 9),
     *rounds(THREE, "requests_3", throughput.requests, "KO", 5),

@@ -26,7 +26,8 @@ def gaps(what: str, cell: str) -> dict[str, str]:
 # The main loads, by their cells. Those of kafkajs have figures for a send, the others for their bytes.
 LOADS = {"produce_1k": "produce to 6 partitions", "spread": "produce to 64 partitions", "small_batches": "produce small batches",
          "lz4": "produce lz4", "zstd": "produce zstd", "spread_3": "produce to three replicas"}
-SENDS = {"awaited": "kafkajs awaits each send", "awaited_3": "kafkajs awaits three replicas"}
+SENDS = {"awaited": "kafkajs awaits each send", "awaited_3": "kafkajs awaits three replicas",
+         "awaited_idle_3": "kafkajs awaits three replicas, beside 600 idle partitions"}
 PIPELINE = "kafkajs at 300 records/s"
 
 
