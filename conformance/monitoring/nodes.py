@@ -42,7 +42,11 @@ class Nodes(contextlib.ExitStack):
             own = {"listeners": f"CLIENTS://{self.brokers[at]},CONTROLLER://{controllers[at]}", "ottla.http.listen": self.http[at]}
             settings = voter_settings(at, self.brokers, controllers, first_id=0) | shared | own
             self.nodes.append(self.enter_context(Node(self.folder / f"node-{at}", settings).launch()))
-        until("all nodes are ready", lambda: all(get(address, "/readyz") for address in self.http))
+        try:
+            until("all nodes are ready", lambda: all(get(address, "/readyz") for address in self.http))
+        except TimeoutError as error:
+            # The logs are deleted with the folder, and a failed run is reported by its last line.
+            raise TimeoutError(f"{error}; their logs end with {[node.log[-2:] for node in self.nodes]}") from error
 
     def secure(self) -> list[str]:
         subprocess.run([binary(), "cert", "dev", self.folder], check=True, capture_output=True, timeout=LIMIT)

@@ -42,7 +42,7 @@ mod voters;
 /// The file that formatting writes to the metadata log's directory. It has the first voters of the quorum.
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
 
-/// Time in which all controllers must answer.
+/// Time limit for connecting to a controller, without the login, and for each response.
 const ASK_MAX: Duration = Duration::from_secs(1);
 /// Pause before the controllers are asked again.
 const ASK_PAUSE: Duration = Duration::from_millis(100);
@@ -263,16 +263,13 @@ async fn ask_all<E: Env>(env: &E, keyring: &Arc<Keyring>, addresses: &[String]) 
     }
     drop(tell);
     let mut findings = QuorumFindings::Nobody;
-    let listening = async {
-        while let Some(id) = answers.recv().await {
-            if !id.is_empty() {
-                findings = QuorumFindings::Cluster(id);
-                return;
-            }
-            findings = QuorumFindings::Waiting;
+    // This ends with the last task, and each step of a task has a time limit.
+    while let Some(id) = answers.recv().await {
+        if !id.is_empty() {
+            return QuorumFindings::Cluster(id);
         }
-    };
-    let _in_time = env.timeout(ASK_MAX, listening).await;
+        findings = QuorumFindings::Waiting;
+    }
     findings
 }
 

@@ -65,6 +65,8 @@ struct WaitingState {
 const FRAMES_QUEUED_MAX: usize = 64;
 /// Room for the header and the small fields of a usual request.
 const REQUEST_BYTES: usize = 256;
+/// The time limit for a node's login to another node: Kafka's default of `socket.connection.setup.timeout.ms`.
+const NODE_LOGIN_MAX: Duration = Duration::from_secs(10);
 
 impl<E: Env> Connection<E> {
     /// Connects and asks the peer for its versions. Of the options it uses the client id, the time limits and
@@ -102,15 +104,45 @@ impl<E: Env> Connection<E> {
     ) -> Result<Self> {
         let limit = options.connect_timeout;
         let opened = env.timeout(limit, Self::open_untimed(env, address, options, security));
-        opened.await.unwrap_or_else(|_| {
-            let reason = format!("no answer within {} ms", limit.as_millis());
-            Err(Error::Connect { address: address.to_owned(), reason })
-        })
+        opened.await.unwrap_or_else(|_| Err(no_answer(address, limit)))
+    }
+
+    /// Like [`Connection::open_with`], for a connection between nodes: the login has a time limit of its own.
+    ///
+    /// Nodes have short connect timeouts, because they must give up on a silent peer soon. But a login takes up to three more round
+    /// trips, and a key derivation or a request to an OAuth issuer. If that counted too, every attempt could end in its login on
+    /// a distant or busy node, and the cluster would never form.
+    #[doc(hidden)]
+    pub async fn open_to_node(
+        env: &E,
+        address: &str,
+        options: &ClientOptions,
+        security: &ClientSecurity,
+    ) -> Result<Self> {
+        let limit = options.connect_timeout;
+        let opened = env.timeout(limit, Self::open_without_login(env, address, options, security));
+        let connection = opened.await.unwrap_or_else(|_| Err(no_answer(address, limit)))?;
+        if security.login.is_none() && security.token.is_none() {
+            return Ok(connection);
+        }
+        let limit = limit.max(NODE_LOGIN_MAX);
+        let authenticated = env.timeout(limit, connection.authenticate(security));
+        authenticated.await.unwrap_or_else(|_| Err(no_answer(address, limit)))
     }
 
     /// Like [`Connection::open_with`], but the caller limits the time. So [`Error::Connect`] means that the machine or
     /// the network has refused, and never that the peer is silent.
     pub(crate) async fn open_untimed(
+        env: &E,
+        address: &str,
+        options: &ClientOptions,
+        security: &ClientSecurity,
+    ) -> Result<Self> {
+        let connection = Self::open_without_login(env, address, options, security).await?;
+        connection.authenticate(security).await
+    }
+
+    async fn open_without_login(
         env: &E,
         address: &str,
         options: &ClientOptions,
@@ -198,7 +230,7 @@ impl<E: Env> Connection<E> {
         }
     }
 
-    /// Asks for the versions, and logs in.
+    /// Asks for the versions.
     async fn negotiate(mut self, security: &ClientSecurity) -> Result<Self> {
         self.versions = versions::ask(&self).await.map_err(|mut error| {
             if let (Error::Disconnected { reason, .. }, None) = (&mut error, &security.tls) {
@@ -208,6 +240,11 @@ impl<E: Env> Connection<E> {
             }
             error
         })?;
+        Ok(self)
+    }
+
+    /// Logs in, if `security` has a login.
+    async fn authenticate(mut self, security: &ClientSecurity) -> Result<Self> {
         if security.login.is_some() || security.token.is_some() {
             let began = self.env.now();
             let session_ms =
@@ -488,6 +525,11 @@ impl ResponseWaiters {
             reason: "the connection was closed".to_owned(),
         })
     }
+}
+
+fn no_answer(address: &str, limit: Duration) -> Error {
+    let reason = format!("no answer within {} ms", limit.as_millis());
+    Error::Connect { address: address.to_owned(), reason }
 }
 
 fn tls_refused(address: &str, reason: &str) -> Error {

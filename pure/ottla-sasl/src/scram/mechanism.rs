@@ -1,6 +1,9 @@
 //! The two SCRAM mechanisms, with their hash functions.
 
+use std::num::NonZeroU32;
+
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use ring::pbkdf2;
 use sha2::{Digest as _, Sha256, Sha512};
 
 /// A SCRAM mechanism, with its number in Kafka's records.
@@ -56,12 +59,14 @@ impl ScramMechanism {
 
     /// `Hi` of RFC 5802 (PBKDF2). It takes milliseconds, so do not call it on a task that others wait for.
     pub(super) fn salted(self, password: &[u8], salt: &[u8], iterations: u32) -> Vec<u8> {
-        let mut last = self.hmac(password, &[salt, &1_u32.to_be_bytes()].concat());
-        let mut sum = last.clone();
-        for _ in 1..iterations {
-            last = self.hmac(password, &last);
-            sum.iter_mut().zip(&last).for_each(|(sum, byte)| *sum ^= byte);
-        }
-        sum
+        let (algorithm, length) = match self {
+            ScramMechanism::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, Sha256::output_size()),
+            ScramMechanism::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, Sha512::output_size()),
+        };
+        // Kafka also computes the first iteration if it is asked for none.
+        let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+        let mut salted = vec![0; length];
+        pbkdf2::derive(algorithm, iterations, salt, password, &mut salted);
+        salted
     }
 }

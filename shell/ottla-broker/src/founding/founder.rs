@@ -106,7 +106,7 @@ async fn ask_all<E: Env>(
     }
     let mut reports = Vec::new();
     for receiver in asked {
-        let report = env.timeout(ASK_MAX * 2, receiver).await.ok().and_then(Result::ok).flatten();
+        let report = receiver.await.ok().flatten();
         reports.push(
             report.unwrap_or(ControllerReport { memory: VoterLogState::Silent, cluster_id: None }),
         );

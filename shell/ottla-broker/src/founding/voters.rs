@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
 
-use super::{ASK_MAX, ASK_PAUSE, QuorumFindings, ask, ask_all, controllers};
+use super::{ASK_PAUSE, QuorumFindings, ask, ask_all, controllers};
 use crate::security::keyring::Keyring;
 
 /// Waits for the id of the other voters' cluster. Returns `None` if this voter shall choose a random one.
@@ -31,12 +31,12 @@ pub(super) async fn cluster_id<E: Env>(
         if let QuorumFindings::Cluster(id) = ask_all(env, keyring, &controllers(config)).await {
             return Some(id);
         }
-        let asking = addresses.iter().map(|to| env.timeout(ASK_MAX * 2, ask(env, keyring, to)));
+        let asking = addresses.iter().map(|to| ask(env, keyring, to));
         let answers = join_all(Vec::from_iter(asking)).await;
         let mut missing = Vec::new();
         let mut is_lowest = true;
         for (voter, answer) in others.iter().zip(answers) {
-            match answer.ok().flatten() {
+            match answer {
                 Some(id) if !id.is_empty() => return Some(id),
                 Some(_) => is_lowest &= config.node_id < voter.id,
                 None if config.ottla.begin_without.contains(&voter.id.to_string()) => {}

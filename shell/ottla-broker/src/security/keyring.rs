@@ -232,7 +232,7 @@ impl Keyring {
     ) -> Result<Connection<E>, Error> {
         let keys = Arc::clone(&self.keys.lock());
         let opened = match &keys.peers[role as usize] {
-            Ok((_, security)) => Connection::open_with(env, address, options, security).await,
+            Ok((_, security)) => Connection::open_to_node(env, address, options, security).await,
             Err(fault) => Err(Error::Invalid(fault.clone())),
         };
         if let Err(error @ (Error::Invalid(_) | Error::Answer { .. })) = &opened {

@@ -88,6 +88,27 @@ fn a_cluster_bootstraps_over_tls_and_scram() {
     });
 }
 
+/// Goal: a cluster forms although TLS and SCRAM together take longer than the second after which an empty node gives up on a silent
+/// controller. That holds for static voters, for a dynamic quorum, and for a broker that joins.
+#[test]
+fn a_cluster_bootstraps_although_logins_are_slow() {
+    for is_founded in [false, true] {
+        let roles = ["broker,controller", "broker,controller", "broker,controller", "broker"];
+        Cluster { is_founded, ..Cluster::new(5, &roles).without_id() }.run(async |cluster| {
+            let one_way = Duration::from_millis(100);
+            cluster.sim.set_network_delay(one_way, one_way);
+            let servers = [0, 1, 2].map(|at| cluster.controller_address(at).to_string()).join(",");
+            let mut settings = settings("SCRAM-SHA-256");
+            if is_founded {
+                settings.push(("controller.quorum.bootstrap.servers", &servers));
+            }
+            let nodes = cluster.start_with(&settings).await;
+            let client = client(cluster, &nodes[3], LoginMechanism::Plain).await.unwrap();
+            commit_everywhere(client, 1).await;
+        });
+    }
+}
+
 #[test]
 fn brokers_work_with_a_separate_controller_while_sessions_end() {
     Cluster::new(2, &["controller", "broker", "broker", "broker"]).run(async |cluster| {
