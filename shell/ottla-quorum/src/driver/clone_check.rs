@@ -14,8 +14,9 @@ use tokio::sync::watch;
 use super::RaftDriver;
 use super::outgoing::NO_EXTRA_TIME;
 
-/// The time limit for the response. It is short, because a node may be unable to reach its own address.
-const ANSWER_MAX: Duration = Duration::from_millis(500);
+/// The time limit for the first response. It is short, because a node may be unable to reach its own address. A process that has
+/// answered gets the usual time for the login and the question, or a clone would pass the check only because its login is slow.
+const CONNECT_MAX: Duration = Duration::from_millis(500);
 
 /// The state of the check for a cloned voter.
 pub(super) struct CloneCheck {
@@ -40,9 +41,8 @@ impl CloneCheck {
 /// Runs the check. This node's controller listeners must already accept connections, because normally it reaches itself.
 pub(super) async fn run<E: Env>(driver: Arc<RaftDriver<E>>) {
     let Some(address) = driver.clone_check.address.borrow().clone() else { return };
-    let answer = driver.env.timeout(ANSWER_MAX, driver.ask_process(&address)).await;
-    if let Some(why) = clone_check::refusal(driver.clone_check.own, answer.ok().flatten(), &address)
-    {
+    let answer = driver.ask_process(&address).await;
+    if let Some(why) = clone_check::refusal(driver.clone_check.own, answer, &address) {
         return driver.end_for(&mut driver.core.lock(), &why);
     }
     driver.clone_check.address.send_replace(None);
@@ -64,7 +64,7 @@ impl<E: Env> RaftDriver<E> {
             unknown_tagged_fields: vec![NodeProcess::question()],
             ..FetchRequest::default()
         };
-        let connection = self.links.take(&self.env, address).await.ok()?;
+        let connection = self.links.open(&self.env, address, CONNECT_MAX).await.ok()?;
         NodeProcess::among(
             &connection.call(&request, NO_EXTRA_TIME).await.ok()?.unknown_tagged_fields,
         )

@@ -56,6 +56,17 @@ impl<E: Env> Links<E> {
         }
     }
 
+    /// Opens a connection outside the pool. The peer must answer within `connect_timeout`, which does not include the login.
+    pub(super) async fn open(
+        &self,
+        env: &E,
+        address: &str,
+        connect_timeout: Duration,
+    ) -> Result<Connection<E>, Error> {
+        let options = ClientOptions { connect_timeout, ..self.options.clone() };
+        self.host.connect(env, address, &options).await
+    }
+
     pub(super) fn give_back(&self, connection: Connection<E>) {
         if connection.is_failed() {
             return;
@@ -81,17 +92,14 @@ impl<E: Env> RaftDriver<E> {
         let exchange = async move {
             driver.clone_check.passed().await;
             let address = host_and_port(&endpoint);
-            let limit = driver.links.options.request_timeout;
-            let exchange = outgoing::exchange(&driver, &address, request);
-            let (response, is_broken) = match driver.env.timeout(limit, exchange).await {
-                Ok(Ok(response)) => (response, false),
-                Ok(Err(error)) => {
+            let (response, is_broken) = match driver.exchange_in_time(&address, request).await {
+                Ok(response) => (response, false),
+                Err(error) => {
                     tracing::debug!(%address, %error, "a request to another controller failed");
                     let is_broken =
                         matches!(error, Error::Connect { .. } | Error::Disconnected { .. });
                     (QuorumResponse::Failed, is_broken)
                 }
-                Err(_) => (QuorumResponse::Failed, false),
             };
             driver.step(RaftEvent::Response { from: to, correlation, response });
             if is_broken {
@@ -99,6 +107,27 @@ impl<E: Env> RaftDriver<E> {
             }
         };
         drop(self.env.spawn("raft-send", exchange));
+    }
+
+    /// Sends a request and waits for its response. The request fails if that takes longer than the request timeout.
+    ///
+    /// A login may outlast that timeout. It is finished all the same, and the next request gets the connection. Otherwise each retry
+    /// would begin a new login, and distant voters would never reach each other.
+    async fn exchange_in_time(
+        &self,
+        address: &str,
+        request: QuorumRequest,
+    ) -> Result<QuorumResponse, Error> {
+        let began = self.env.now();
+        let connection = self.links.take(&self.env, address).await?;
+        let limit = self.links.options.request_timeout;
+        if self.env.now().since(began) >= limit {
+            self.links.give_back(connection);
+            return Ok(QuorumResponse::Failed);
+        }
+        // The response gets the whole timeout, because giving up closes the connection. The state machine has its own deadline.
+        let exchange = outgoing::exchange(self, connection, request);
+        self.env.timeout(limit, exchange).await.unwrap_or(Ok(QuorumResponse::Failed))
     }
 
     /// Called after the connection to `peer` failed. If `peer` leads the quorum and its process is gone, the state machine need not

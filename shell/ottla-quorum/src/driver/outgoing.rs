@@ -62,17 +62,16 @@ macro_rules! leader_endpoints {
 /// Sends one request to one replica, and waits for the response.
 pub(super) async fn exchange<E: Env>(
     driver: &RaftDriver<E>,
-    address: &str,
+    connection: Connection<E>,
     request: QuorumRequest,
 ) -> Result<QuorumResponse, Error> {
-    let connection = driver.links.take(&driver.env, address).await?;
     driver.host.measure(QuorumMeasure::Requested);
     let exchange = PeerExchange { driver, connection: &connection };
     let response = match request {
         QuorumRequest::Vote(vote) => exchange.vote(&vote).await,
         QuorumRequest::BeginQuorumEpoch(begin) => exchange.begin(&begin).await,
         QuorumRequest::EndQuorumEpoch(end) => exchange.end(&end).await,
-        QuorumRequest::Fetch(fetch) => exchange.fetch(address, &fetch).await,
+        QuorumRequest::Fetch(fetch) => exchange.fetch(connection.address(), &fetch).await,
         QuorumRequest::FetchSnapshot(piece) => exchange.fetch_snapshot(&piece).await,
         QuorumRequest::AddVoter(add) => exchange.add_voter(add).await,
         QuorumRequest::RemoveVoter(remove) => exchange.remove_voter(remove).await,

@@ -222,6 +222,26 @@ fn a_copy_of_a_running_voter_is_refused() {
     }
 }
 
+/// Goal: the round trips of TLS and SCRAM do not use up the time that a voter has for finding its original.
+#[test]
+fn a_copy_of_a_running_voter_is_refused_although_its_login_is_slow() {
+    let roles = ["broker,controller", "broker,controller", "broker,controller", "broker"];
+    Cluster::new(83, &roles).run(async |cluster| {
+        let mut settings = super::secured::settings("SCRAM-SHA-256");
+        let _nodes = cluster.start_these(&[0, 1, 2], &settings).await;
+        cluster.restore(3, &cluster.backup(2));
+        let one_way = Duration::from_millis(50);
+        cluster.sim.set_network_delay(one_way, one_way);
+        let ip = cluster.machines[3].env().ip();
+        let listeners =
+            format!("PLAINTEXT://{ip}:{CLIENT_PORT},CONTROLLER://{ip}:{CONTROLLER_PORT}");
+        settings.extend([("node.id", "3"), ("process.roles", roles[2]), ("listeners", &listeners)]);
+        let refusal = cluster.try_start(3, &settings).await.err().unwrap().to_string();
+        let original = cluster.controller_address(2);
+        assert!(refusal.contains(&format!("has node.id 3, at {original}")), "{refusal}");
+    });
+}
+
 /// Goal: a voter refuses to start if its list of voters was removed. Otherwise it would lead a quorum of its own, and
 /// acknowledge records that the cluster never gets. The same holds if it is only listed as the first bootstrap server.
 #[test]

@@ -18,7 +18,7 @@ use crate::world::Node;
 const JAAS: &str = "a.Module required username=\"node\" password=\"p\" user_node=\"p\";";
 
 /// Brokers log in to brokers by PLAIN, and all nodes to controllers by `mechanism`.
-fn settings(mechanism: &'static str) -> Vec<(&'static str, &'static str)> {
+pub(super) fn settings(mechanism: &'static str) -> Vec<(&'static str, &'static str)> {
     let node: &str = store("node.pem").leak();
     let (key, chain) = node.split_at(node.find("-----BEGIN CERT").unwrap());
     vec![
@@ -89,13 +89,13 @@ fn a_cluster_bootstraps_over_tls_and_scram() {
 }
 
 /// Goal: a cluster forms although TLS and SCRAM together take longer than the second after which an empty node gives up on a silent
-/// controller. That holds for static voters, for a dynamic quorum, and for a broker that joins.
+/// controller, and longer than the quorum's request timeout. That holds for both kinds of quorum, and for a broker that joins.
 #[test]
 fn a_cluster_bootstraps_although_logins_are_slow() {
     for is_founded in [false, true] {
         let roles = ["broker,controller", "broker,controller", "broker,controller", "broker"];
         Cluster { is_founded, ..Cluster::new(5, &roles).without_id() }.run(async |cluster| {
-            let one_way = Duration::from_millis(100);
+            let one_way = Duration::from_millis(150);
             cluster.sim.set_network_delay(one_way, one_way);
             let servers = [0, 1, 2].map(|at| cluster.controller_address(at).to_string()).join(",");
             let mut settings = settings("SCRAM-SHA-256");
