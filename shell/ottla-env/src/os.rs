@@ -50,7 +50,7 @@ pub use input::{is_pipe, open_input, read_input};
 #[allow(deprecated)] // Programs of 0.3.0 name it.
 pub use job::run_job;
 pub use job::{JobRunner, JobTimeLimit};
-pub use limits::{give_back_memory, raise_file_limit, use_small_arenas, use_small_pages};
+pub use limits::{give_back_memory, raise_file_limit, use_small_pages};
 pub use log_output::LogOutput;
 pub use net::{LISTEN_BACKLOG, OsListener, OsReader, OsStream, OsWriter};
 pub use output::output_closed;

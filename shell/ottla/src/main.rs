@@ -41,9 +41,8 @@ use drop_in::server_scripts;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // These must come before the first allocation, which reserves an arena and could use a huge page.
+    // Must come before the first allocation, which could otherwise use a huge page.
     ottla_env::os::use_small_pages();
-    ottla_env::os::use_small_arenas();
     ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
     NodeBuild::name_own_commit(env!("OWN_COMMIT"));
     if let Some(exit) = server_scripts::run().or_else(drop_in::run_schema_registry) {

@@ -55,16 +55,6 @@ pub fn use_small_pages() {
     huge_pages::restrict();
 }
 
-/// Makes the allocator (mimalloc) reserve address space in the smallest steps instead of 1 GiB at a time, unless the environment has
-/// `MIMALLOC_ARENA_RESERVE`. That lowers the peak memory of a node that allocates and frees large buffers on several threads. The
-/// allocator takes larger steps as the heap grows, so this does not limit its size.
-pub fn use_small_arenas() {
-    /// `mi_option_arena_reserve`, for which the bindings have no name.
-    const ARENA_RESERVE_KIB: libmimalloc_sys::mi_option_t = 23;
-    // SAFETY: the call only stores a number, which other threads may read as the old or the new one.
-    unsafe { libmimalloc_sys::mi_option_set_default(ARENA_RESERVE_KIB, 32 << 10) }
-}
-
 /// Call before a worker goes to sleep. Collects memory of this thread's heap that other threads
 /// freed, so that it can be returned to the system. The allocator itself does so only when the
 /// thread asks for more memory of the same size.
@@ -119,20 +109,5 @@ mod huge_pages {
         let opened = open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
         let length = opened.and_then(|file| rustix::io::read(file, &mut text)).unwrap_or(0);
         str::from_utf8(&text[..length]).is_ok_and(|text| text.contains("[madvise]"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    /// Goal: a new version of the allocator that renumbers its options does not get the size as the value of another option.
-    #[test]
-    fn only_the_arena_size_of_the_allocator_changes() {
-        // SAFETY: the call only reads an option, and all of these exist.
-        let read =
-            || Vec::from_iter((0..32).map(|at| unsafe { libmimalloc_sys::mi_option_get(at) }));
-        let before = read();
-        super::use_small_arenas();
-        let changes = before.into_iter().zip(read()).filter(|(old, new)| old != new);
-        assert_eq!(Vec::from_iter(changes), [(1 << 20, 32 << 10)]);
     }
 }
