@@ -109,7 +109,7 @@ impl<'a> MovePlanner<'a> {
         self.goals.relieved.extend(plan.relieved);
         // A full disk that no move can relieve names no partition. It is only a warning, and does not make the plan incomplete.
         let is_blocked = plan.hindrances.iter().any(|one| one.partition.is_some());
-        self.is_partial = is_blocked || has_left_out(&view);
+        self.is_partial = is_blocked || has_left_out(&view) || waits_for_slow(&view, &self.goals);
         let moves_in_progress = moves_in_progress(&view, self.leaving);
         Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, moves_in_progress })
     }
@@ -235,14 +235,23 @@ fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) ->
     BalanceView { topics: topics.collect(), ..BalanceView::default() }
 }
 
-/// Whether the plan had to leave something out: a broker that is down or slow, or a partition with a replica that is out of sync or
-/// damaged.
+/// Whether the plan had to leave something out: a broker that is down, or a partition with a replica that is out of sync or damaged.
 fn has_left_out(view: &BalanceView) -> bool {
-    let is_down = |broker: &BrokerView| {
-        (!broker.is_up || broker.is_slow) && broker.future == BrokerFuture::Stays
-    };
+    let is_down = |broker: &BrokerView| !broker.is_up && broker.future == BrokerFuture::Stays;
     let mut replicas = view.topics.values().flatten().flat_map(|partition| &partition.replicas);
     view.brokers.values().any(is_down) || replicas.any(|one| !one.is_in_sync || one.is_damaged)
+}
+
+/// Whether a broker is slow, and there would be work left if it were not. Being slow is not enough, because the command's own copies
+/// can fill the link of a new broker, which then counts as slow for a while after it has all of its replicas.
+fn waits_for_slow(view: &BalanceView, goals: &PlanGoals) -> bool {
+    if !view.brokers.values().any(|broker| broker.is_slow && broker.future == BrokerFuture::Stays) {
+        return false;
+    }
+    let mut recovered = view.clone();
+    recovered.brokers.values_mut().for_each(|broker| broker.is_slow = false);
+    let plan = ottla_balance::plan(&recovered, goals);
+    !plan.moves.is_empty() || plan.hindrances.iter().any(|one| one.partition.is_some())
 }
 
 /// Returns the partitions whose running reassignment removes a replica from the `leaving` node. If no node is leaving, it returns
@@ -302,7 +311,23 @@ pub(super) fn json(proposed: &ProposedMove) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::{BalanceView, PartitionView, has_left_out};
+    use super::{BalanceView, BrokerView, PartitionView, PlanGoals, has_left_out, waits_for_slow};
+
+    #[test]
+    fn a_slow_broker_counts_only_while_it_lacks_its_share() {
+        let is_partial = |brokers: [i32; 4]| {
+            let mut view = BalanceView::default();
+            for id in [1, 2] {
+                let broker = BrokerView { is_up: true, is_slow: id == 2, ..BrokerView::default() };
+                view.brokers.insert(id, broker);
+            }
+            let partition = |(index, id)| PartitionView::new(index, &[id], &[id], &[], &[]);
+            view.topics.insert("t".into(), (0..).zip(brokers).map(partition).collect());
+            has_left_out(&view) || waits_for_slow(&view, &PlanGoals::default())
+        };
+        assert!(is_partial([1, 1, 1, 1]));
+        assert!(!is_partial([1, 1, 2, 2]));
+    }
 
     #[test]
     fn a_partition_with_a_replica_outside_the_isr_is_left_out() {
