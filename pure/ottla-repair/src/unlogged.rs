@@ -42,6 +42,7 @@ pub(crate) fn find_unlogged(
         let changes = survey.changes.get(&log.number).unwrap_or(&unchanged);
         let mut stored = survey.stored.get(&log.number).copied().unwrap_or(DirectAppends {
             end: i64::MIN,
+            referenced_end: i64::MIN,
             reached: 0,
             is_open: false,
             is_deleted: false,

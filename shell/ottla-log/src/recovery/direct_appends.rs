@@ -173,16 +173,16 @@ impl DirectAppendReplay {
             let Some(partition) = registry.by_number(*number).map(RecoveringLog) else { continue };
             progress.settle(&partition)?;
             if progress.records.has_unlogged {
-                partition.load_from_segments(progress.records.end, None)?;
+                progress.load(&partition, progress.records.end, None)?;
             }
             if progress.records.is_open {
-                partition.load_from_segments(progress.records.end, None)?;
+                progress.load(&partition, progress.records.end, None)?;
                 // No entry refers to these records. If a segment is missing, the files after it show how far the log had grown.
                 while gaps.contains_key(number)
                     && let Some(gap) = partition.skip_missing(progress.records.end, None)?
                 {
                     progress.gaps.push(gap);
-                    partition.load_from_segments(progress.records.end, None)?;
+                    progress.load(&partition, progress.records.end, None)?;
                 }
             }
             progress.owed_start.into_iter().for_each(|offset| partition.replay_start(offset));
@@ -240,13 +240,13 @@ impl Progress {
     ) -> Result<bool, EntryReplayError> {
         let first = entry.head.offset;
         let had = entry.head.log_end_before().unwrap_or(i64::MIN);
-        let mut log_end = partition.load_from_segments(first.min(self.records.end), None)?;
+        let mut log_end = self.load(partition, first.min(self.records.end), None)?;
         while (log_end + 1..=self.records.end).contains(&had)
             && (self.lacks_files || !partition.owns_folder()?)
             && let Some(gap) = partition.skip_missing(had, Some(had))?
         {
             self.gaps.push(gap);
-            log_end = partition.load_from_segments(first.min(self.records.end), None)?;
+            log_end = self.load(partition, first.min(self.records.end), None)?;
         }
         // A power cut has lost earlier records. Drop this append and end the log there, because a hole would go unnoticed.
         if log_end < had {
@@ -254,11 +254,8 @@ impl Progress {
             partition.note_applied(entry.lsn);
             return Ok(true);
         }
-        let taken = if end <= self.records.end {
-            partition.load_from_segments(end, None)?
-        } else {
-            log_end
-        };
+        let taken =
+            if end <= self.records.end { self.load(partition, end, None)? } else { log_end };
         if taken >= end {
             partition.note_applied(entry.lsn);
             return Ok(true);
@@ -275,6 +272,16 @@ impl Progress {
         Ok(true)
     }
 
+    /// Loads the batches below `upto` from the segments. Returns the new log end offset.
+    fn load<E: Env>(
+        &self,
+        partition: &RecoveringLog<E>,
+        upto: i64,
+        synced: Option<SyncedRecords>,
+    ) -> Result<i64, DiskError> {
+        partition.load_from_segments(upto, self.records.referenced_end, synced)
+    }
+
     /// Before an entry that is not an append, loads the records that the log had when that entry was written.
     fn before_control<E: Env>(
         &mut self,
@@ -283,7 +290,7 @@ impl Progress {
     ) -> Result<(), EntryReplayError> {
         let offset = moved_at(entry).unwrap_or(entry.head.offset);
         let removed = if self.records.is_open {
-            let log_end = partition.load_from_segments(offset.min(self.records.end), None)?;
+            let log_end = self.load(partition, offset.min(self.records.end), None)?;
             match entry.head.kind {
                 // The truncation synced the records that it kept, so a power cut cannot explain their absence. Handle it as damage.
                 EntryKind::Truncate
@@ -318,7 +325,7 @@ impl Progress {
         // The log end offset at which damage was last cleared, so that the loop does not try the same place twice.
         let mut cleared_at = None;
         loop {
-            let log_end = partition.load_from_segments(upto, Some(synced))?;
+            let log_end = self.load(partition, upto, Some(synced))?;
             if log_end >= upto {
                 return Ok(());
             }

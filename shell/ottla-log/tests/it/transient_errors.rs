@@ -277,6 +277,33 @@ fn a_failed_sync_of_a_segment_prevents_the_checkpoint() {
     assert!(reopened(&disk, &options) == [value(0)], "the record is lost");
 }
 
+/// Goal: a restart does not trust bytes whose sync has failed, although the page cache still has them. Method: a direct append writes
+/// an acknowledged record and a new one, and its sync fails. The process starts again, and then the power fails.
+#[test]
+fn a_restart_writes_the_bytes_of_a_failed_sync_again() {
+    let sim = Sim::new(1);
+    let env = sim.node("n");
+    let disk = sim.disk("n");
+    let options =
+        DataDirOptions { direct_append_bytes_min: Some(2000), ..small(Path::new("/data")) };
+    let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
+    let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
+    let large = vec![7; 2000];
+    sim.block_on(async {
+        assert_eq!(produce(&env, &dir, &partition, 0).await, Answer::Acknowledged);
+        // A direct append needs the folder, which the first checkpoint creates.
+        env.sleep(Duration::from_secs(120)).await;
+        assert_eq!(produce(&env, &dir, &partition, 1).await, Answer::Acknowledged);
+        disk.plan(DiskFault::new(Errno::InputOutput).on(&[Call::SyncData]).at("0.log").times(1));
+        let appended = partition.append(batch(&[&large], 1), &AppendOptions::client(0, 1));
+        assert!(dir.wait_durable(appended.unwrap().lsn).await.is_err());
+    });
+    sim.kill("n");
+    let (dir, _) = DataDir::open(sim.restart("n"), options.clone()).unwrap();
+    sim.block_on(dir.close());
+    assert!(reopened(&sim.disk("n"), &options) == [value(0), value(1), large], "records are lost");
+}
+
 /// Goal: a retried write of the write-ahead log has the same bytes. Here the write reports an error although it was carried out,
 /// and more records arrive before the retry. With those, the write would go to the next file, and recovery would find two WAL
 /// groups for one position.

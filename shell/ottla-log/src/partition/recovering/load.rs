@@ -4,6 +4,7 @@
 //! Nothing is truncated or removed before all entries of the write-ahead log are replayed, because the segments have the only copy.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -36,9 +37,14 @@ impl<E: Env> RecoveringLog<E> {
     ///
     /// It stops at the first damaged batch. If the records were never synced, that is a torn write and the log ends there.
     /// Otherwise the caller uses [`RecoveringLog::clear_damage`].
+    ///
+    /// The batches from `referenced_end` on are written again. The node may have stopped because their sync had failed. The page
+    /// cache then still has them, but counts them as clean, so the next sync would succeed without writing them. Recovery's checkpoint
+    /// would drop the write-ahead log, which may have the only durable copy of acknowledged records.
     pub(crate) fn load_from_segments(
         &self,
         upto: i64,
+        referenced_end: i64,
         synced: Option<SyncedRecords>,
     ) -> Result<i64, DiskError> {
         let mut written = self.files.lock();
@@ -53,7 +59,8 @@ impl<E: Env> RecoveringLog<E> {
                 return Ok(offsets.log_end);
             }
             if let Some(last) = last
-                && self.load_from_last_segment(last, upto, synced, &mut written)? > offsets.log_end
+                && self.load_from_last_segment(last, upto, referenced_end, synced, &mut written)?
+                    > offsets.log_end
             {
                 continue;
             }
@@ -140,6 +147,7 @@ impl<E: Env> RecoveringLog<E> {
         &self,
         known: SegmentRecord,
         upto: i64,
+        referenced_end: i64,
         synced: Option<SyncedRecords>,
         written: &mut Lazy<Unsynced>,
     ) -> Result<i64, DiskError> {
@@ -159,6 +167,7 @@ impl<E: Env> RecoveringLog<E> {
         let walk = synced.map(|synced| self.walk_unseen(known.size, synced));
         let mut state = self.state.lock();
         let mut record = SegmentRecord { modified_ms, ..known };
+        let mut referenced_size = known.size;
         let mut take = |position: u64, header: &BatchHeader, batch: &Bytes| {
             if header.base_offset < state.offsets.log_end || header.last_offset() >= upto {
                 return Err(Corruption::new(position, "the log ends before this batch"));
@@ -176,6 +185,9 @@ impl<E: Env> RecoveringLog<E> {
             let marker = end_marker(header, batch)?;
             record.note(header.last_offset(), header.max_timestamp, header.size_in_bytes());
             state.load_from_segments(header, marker, record);
+            if header.last_offset() < referenced_end {
+                referenced_size = record.size;
+            }
             Ok(())
         };
         // Stopping early is not an error here. The caller decides whether the log is long enough.
@@ -185,6 +197,8 @@ impl<E: Env> RecoveringLog<E> {
         };
         read.map_err(DiskError::at("read", &path))?;
         if record.size > known.size {
+            write_again(&**file, referenced_size..record.size)
+                .map_err(DiskError::at("write", &path))?;
             written.note_file(&path);
         }
         Ok(state.offsets.log_end)
@@ -252,4 +266,17 @@ fn visit_intact_batches(
             return Ok(());
         }
     }
+}
+
+/// Overwrites a range of a file with its own bytes, so that the next sync writes them to the disk.
+fn write_again(file: &impl File, range: Range<u64>) -> io::Result<()> {
+    const STEP_BYTES: usize = 256 << 10;
+    let mut buffer = Vec::new();
+    for position in range.clone().step_by(STEP_BYTES) {
+        let left = usize::try_from(range.end - position).unwrap_or(usize::MAX);
+        buffer.resize(left.min(STEP_BYTES), 0);
+        file.read_exact_at(&mut buffer, position)?;
+        file.write_all_at(&buffer, position)?;
+    }
+    Ok(())
 }

@@ -47,7 +47,7 @@ impl DirectAppendReplay {
             _ => i64::MIN,
         };
         progress.settle(partition)?;
-        let log_end = partition.load_from_segments(reached.min(progress.records.end), None)?;
+        let log_end = progress.load(partition, reached.min(progress.records.end), None)?;
         // Record a gap only if no later entry says that the segments have these records. Otherwise replaying that entry finds their
         // absence.
         if log_end < reached && progress.records.end < reached {
