@@ -4,7 +4,6 @@
 //! Nothing is truncated or removed before all entries of the write-ahead log are replayed, because the segments have the only copy.
 
 use std::io;
-use std::ops::Range;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -167,7 +166,7 @@ impl<E: Env> RecoveringLog<E> {
         let walk = synced.map(|synced| self.walk_unseen(known.size, synced));
         let mut state = self.state.lock();
         let mut record = SegmentRecord { modified_ms, ..known };
-        let mut referenced_size = known.size;
+        let mut write_error = None;
         let mut take = |position: u64, header: &BatchHeader, batch: &Bytes| {
             if header.base_offset < state.offsets.log_end || header.last_offset() >= upto {
                 return Err(Corruption::new(position, "the log ends before this batch"));
@@ -183,11 +182,15 @@ impl<E: Env> RecoveringLog<E> {
                 return Err(Corruption::new(position, "the next segment has these offsets"));
             }
             let marker = end_marker(header, batch)?;
+            // Write the bytes that were verified. A second read could return older ones, if the kernel has dropped the pages since.
+            if header.last_offset() >= referenced_end
+                && let Err(error) = file.write_all_at(batch, position)
+            {
+                write_error = Some(error);
+                return Err(Corruption::new(position, "this batch cannot be written again"));
+            }
             record.note(header.last_offset(), header.max_timestamp, header.size_in_bytes());
             state.load_from_segments(header, marker, record);
-            if header.last_offset() < referenced_end {
-                referenced_size = record.size;
-            }
             Ok(())
         };
         // Stopping early is not an error here. The caller decides whether the log is long enough.
@@ -196,9 +199,8 @@ impl<E: Env> RecoveringLog<E> {
             None => scan(&source, known.size, &mut take).map(drop),
         };
         read.map_err(DiskError::at("read", &path))?;
+        write_error.map_or(Ok(()), Err).map_err(DiskError::at("write", &path))?;
         if record.size > known.size {
-            write_again(&**file, referenced_size..record.size)
-                .map_err(DiskError::at("write", &path))?;
             written.note_file(&path);
         }
         Ok(state.offsets.log_end)
@@ -266,17 +268,4 @@ fn visit_intact_batches(
             return Ok(());
         }
     }
-}
-
-/// Overwrites a range of a file with its own bytes, so that the next sync writes them to the disk.
-fn write_again(file: &impl File, range: Range<u64>) -> io::Result<()> {
-    const STEP_BYTES: usize = 256 << 10;
-    let mut buffer = Vec::new();
-    for position in range.clone().step_by(STEP_BYTES) {
-        let left = usize::try_from(range.end - position).unwrap_or(usize::MAX);
-        buffer.resize(left.min(STEP_BYTES), 0);
-        file.read_exact_at(&mut buffer, position)?;
-        file.write_all_at(&buffer, position)?;
-    }
-    Ok(())
 }
