@@ -145,13 +145,13 @@ impl<E: Env> DataDirs<E> {
             node_losses.extend(manifest.map_err(|error| error.advised(env.disk()))?.losses);
         }
         // Only the first directory is essential. A disk error in another one just takes that directory offline.
-        let mut go_on_without = |path: &Path, error, is_first: bool| match error {
-            OpenError::Disk { .. } if !is_first => {
-                report_offline(path, &error);
-                has_offline_dirs = true;
-                Ok(())
+        let mut go_on_without = |path: &Path, error: OpenError, is_first: bool| {
+            if is_first || !error.is_disk_failure() {
+                return Err(error);
             }
-            error => Err(error),
+            report_offline(path, &error);
+            has_offline_dirs = true;
+            Ok(())
         };
         let mut planned: Vec<PlannedDir<E>> = Vec::with_capacity(count);
         for options in options {

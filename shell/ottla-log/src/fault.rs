@@ -292,6 +292,13 @@ impl fmt::Display for OpenError {
 impl std::error::Error for OpenError {}
 
 impl OpenError {
+    /// Whether the directory's disk is the cause. A lack of file descriptors or memory says nothing about the disk, so it must not
+    /// take the directory offline for the whole run.
+    pub(crate) fn is_disk_failure(&self) -> bool {
+        let OpenError::Disk { error, .. } = self else { return false };
+        !error.wants_descriptors() && error.source.kind() != std::io::ErrorKind::OutOfMemory
+    }
+
     /// Adds a hint on how to solve a disk error, if the environment has one.
     #[must_use]
     pub fn advised<D: Disk>(self, disk: &D) -> OpenError {

@@ -54,7 +54,7 @@ pub(super) fn check_dir_list<D: Disk>(
                 found.push(dir);
                 options.push(one);
             }
-            Err(error @ OpenError::Disk { .. }) if !options.is_empty() => {
+            Err(error) if error.is_disk_failure() && !options.is_empty() => {
                 report_offline(&one.path, &error);
                 unreadable.push(one.path);
             }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ottla_env::sim::{Sim, SimEnv};
+use ottla_env::sim::{Call, DiskFault, Errno, Sim, SimEnv};
 use ottla_env::{Disk, Env, File, OpenOptions};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Str, Uuid};
@@ -94,6 +94,27 @@ fn new_partitions_avoid_a_directory_without_room() {
         assert_eq!([0, 1, 2, 3].map(|index| create(&dirs, index)), [1; 4]);
         dirs.close().await;
     });
+}
+
+/// Goal: only a failure of its disk takes a directory offline at startup. Method: opening its files fails, from the first one on and
+/// from its write-ahead log on.
+#[test]
+fn a_lack_of_descriptors_or_memory_fails_the_start() {
+    for path in ["/b/meta.properties", "/b/wal"] {
+        let online_after = |errno| {
+            let sim = Sim::new(1);
+            let env = sim.node("n");
+            sim.block_on(async {
+                open(&env, &["/a", "/b"], false).close().await;
+                sim.disk("n").plan(DiskFault::new(errno).on(&[Call::Open]).at(path));
+                let dirs = DataDirs::open(&env, vec![options("/a"), options("/b")], false);
+                dirs.ok().map(|dirs| dirs.online().len())
+            })
+        };
+        assert_eq!(online_after(Errno::InputOutput), Some(1), "{path}");
+        assert_eq!(online_after(Errno::ProcessFiles), None, "{path}");
+        assert_eq!(online_after(Errno::NoMemory), None, "{path}");
+    }
 }
 
 #[test]
