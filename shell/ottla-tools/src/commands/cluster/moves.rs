@@ -57,11 +57,17 @@ pub(super) async fn rebalance(admin: &Admin<OsEnv>, flags: &Rebalance) -> Comman
     }
     let throttle = MoveThrottle::new(admin, throttle, None).await?;
     let copied = execute(&mut planner, throttle, at_once as usize).await?;
-    admin.elect_leaders(Election::Preferred, None).await?;
+    let elections = admin.elect_leaders(Election::Preferred, None).await?;
     if planner.is_partial {
         return Err(Failure::Other(format!(
             "the cluster is balanced only in part ({copied} replicas copied): a broker is down or slow, a replica is out of sync or damaged \
              (see `ottla cluster health`), or a move is hindered as named above. Run this again when that is fixed"
+        )));
+    }
+    if let Some(error) = elections.into_values().find_map(Result::err) {
+        return Err(Failure::Other(format!(
+            "the replicas are balanced ({copied} copied), but the leaders are not. Run this again when \
+             `ottla cluster health` finds no problem: {error}"
         )));
     }
     output::print(&format!("balanced: {copied} replicas copied\n"));

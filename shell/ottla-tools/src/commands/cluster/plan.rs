@@ -43,6 +43,8 @@ pub(super) struct MovePlanner<'a> {
     history: Option<BalanceHistory>,
     /// The brokers that were already reported as not responding.
     named: BTreeSet<i32>,
+    /// The brokers that were slow at the first plan.
+    slow_at_start: Option<BTreeSet<i32>>,
     /// Whether the last plan was incomplete: it left out a broker or a partition, or a move was blocked.
     pub(super) is_partial: bool,
 }
@@ -51,6 +53,8 @@ pub(super) struct MovePlanner<'a> {
 pub(super) struct MoveProposal {
     pub(super) moves: Vec<ProposedMove>,
     pub(super) hindrances: Vec<BalanceProblem>,
+    /// The slow brokers, if further moves wait for their recovery.
+    awaited_brokers: Vec<i32>,
     /// The partitions with a running reassignment that is able to finish. The plan assumes that these have already finished.
     pub(super) moves_in_progress: Vec<TopicPartition>,
 }
@@ -67,6 +71,7 @@ impl<'a> MovePlanner<'a> {
             traffic: BTreeMap::new(),
             history: None,
             named,
+            slow_at_start: None,
             is_partial: false,
         };
         let brokers = planner.brokers().await?;
@@ -92,6 +97,7 @@ impl<'a> MovePlanner<'a> {
             traffic: BTreeMap::new(),
             history: None,
             named: BTreeSet::new(),
+            slow_at_start: None,
             is_partial: false,
         }
     }
@@ -109,9 +115,18 @@ impl<'a> MovePlanner<'a> {
         self.goals.relieved.extend(plan.relieved);
         // A full disk that no move can relieve names no partition. It is only a warning, and does not make the plan incomplete.
         let is_blocked = plan.hindrances.iter().any(|one| one.partition.is_some());
-        self.is_partial = is_blocked || has_left_out(&view) || waits_for_slow(&view, &self.goals);
+        let mut awaited_brokers = Vec::new();
+        if self.leaving.is_none() && plan.moves.is_empty() {
+            awaited_brokers = awaited_slow_brokers(&view, &self.goals);
+        }
+        self.is_partial = is_blocked || has_left_out(&view) || !awaited_brokers.is_empty();
         let moves_in_progress = moves_in_progress(&view, self.leaving);
-        Ok(MoveProposal { moves: plan.moves, hindrances: plan.hindrances, moves_in_progress })
+        Ok(MoveProposal {
+            moves: plan.moves,
+            hindrances: plan.hindrances,
+            awaited_brokers,
+            moves_in_progress,
+        })
     }
 
     async fn add_controllers_figures(&mut self, view: &mut BalanceView) -> CommandResult<()> {
@@ -130,9 +145,8 @@ impl<'a> MovePlanner<'a> {
         if let Some(history) = &self.history {
             history.apply(view);
         }
-        for slow in SlowBroker::among(&fields).unwrap_or_default() {
-            view.brokers.entry(slow.node_id).and_modify(|broker| broker.is_slow = true);
-        }
+        let slow = SlowBroker::among(&fields).unwrap_or_default();
+        mark_slow(view, &slow, &mut self.slow_at_start);
         Ok(())
     }
 
@@ -203,6 +217,11 @@ impl MoveProposal {
         if self.hindrances.len() > NAMED_MAX {
             output::eprint_line(&format!("and {} more", self.hindrances.len() - NAMED_MAX));
         }
+        for id in &self.awaited_brokers {
+            output::eprint_line(&format!(
+                "further moves wait for broker {id}, which is slow; run this again once it has not stalled for two minutes"
+            ));
+        }
     }
 }
 
@@ -242,16 +261,27 @@ fn has_left_out(view: &BalanceView) -> bool {
     view.brokers.values().any(is_down) || replicas.any(|one| !one.is_in_sync || one.is_damaged)
 }
 
-/// Whether a broker is slow, and there would be work left if it were not. Being slow is not enough, because the command's own copies
-/// can fill the link of a new broker, which then counts as slow for a while after it has all of its replicas.
-fn waits_for_slow(view: &BalanceView, goals: &PlanGoals) -> bool {
-    if !view.brokers.values().any(|broker| broker.is_slow && broker.future == BrokerFuture::Stays) {
-        return false;
+/// Marks the slow brokers. The command's own copies can fill the link of a new broker, which must still get the rest of its share. So
+/// a broker that has become slow since the first plan counts only if its disk is the cause.
+fn mark_slow(view: &mut BalanceView, slow: &[SlowBroker], at_start: &mut Option<BTreeSet<i32>>) {
+    let at_start = at_start.get_or_insert_with(|| slow.iter().map(|one| one.node_id).collect());
+    for one in slow.iter().filter(|one| one.has_slow_disk || at_start.contains(&one.node_id)) {
+        view.brokers.entry(one.node_id).and_modify(|broker| broker.is_slow = true);
+    }
+}
+
+/// Returns the slow brokers if there would be work left once they have recovered.
+fn awaited_slow_brokers(view: &BalanceView, goals: &PlanGoals) -> Vec<i32> {
+    let staying = view.brokers.iter().filter(|(_, broker)| broker.future == BrokerFuture::Stays);
+    let slow = Vec::from_iter(staying.filter(|(_, broker)| broker.is_slow).map(|(id, _)| *id));
+    if slow.is_empty() {
+        return slow;
     }
     let mut recovered = view.clone();
     recovered.brokers.values_mut().for_each(|broker| broker.is_slow = false);
     let plan = ottla_balance::plan(&recovered, goals);
-    !plan.moves.is_empty() || plan.hindrances.iter().any(|one| one.partition.is_some())
+    let is_blocked = plan.hindrances.iter().any(|one| one.partition.is_some());
+    if is_blocked || !plan.moves.is_empty() { slow } else { Vec::new() }
 }
 
 /// Returns the partitions whose running reassignment removes a replica from the `leaving` node. If no node is leaving, it returns
@@ -311,7 +341,18 @@ pub(super) fn json(proposed: &ProposedMove) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::{BalanceView, BrokerView, PartitionView, PlanGoals, has_left_out, waits_for_slow};
+    use super::*;
+
+    #[test]
+    fn a_link_that_fills_during_the_command_does_not_stop_the_moves() {
+        let mut view = BalanceView::default();
+        view.brokers.extend([1, 2, 3].map(|id| (id, BrokerView::default())));
+        let slow = [1, 2, 3].map(|node_id| SlowBroker { node_id, has_slow_disk: node_id == 3 });
+        let mut at_start = None;
+        mark_slow(&mut view.clone(), &slow[..1], &mut at_start);
+        mark_slow(&mut view, &slow, &mut at_start);
+        assert_eq!([1, 2, 3].map(|id| view.brokers[&id].is_slow), [true, false, true]);
+    }
 
     #[test]
     fn a_slow_broker_counts_only_while_it_lacks_its_share() {
@@ -323,7 +364,7 @@ mod tests {
             }
             let partition = |(index, id)| PartitionView::new(index, &[id], &[id], &[], &[]);
             view.topics.insert("t".into(), (0..).zip(brokers).map(partition).collect());
-            has_left_out(&view) || waits_for_slow(&view, &PlanGoals::default())
+            has_left_out(&view) || awaited_slow_brokers(&view, &PlanGoals::default()) == [2]
         };
         assert!(is_partial([1, 1, 1, 1]));
         assert!(!is_partial([1, 1, 2, 2]));
