@@ -14,7 +14,7 @@ pub struct DirectAppends {
     /// The segments have all records below this offset.
     pub end: i64,
     /// The WAL entries refer to the records below this offset. Later ones were only found in the segments, and may never have been
-    /// synced there.
+    /// synced there. An open-ended entry (`flush=none`) promises no sync, so it counts for none of its records.
     pub referenced_end: i64,
     /// If `end` comes from a truncation, the batches that the truncation kept must extend at least to this offset. Otherwise it is
     /// 0.
@@ -76,7 +76,7 @@ impl SegmentChanges {
         let reached = if self.removed_from == Some(end) { self.reached } else { 0 };
         Some(DirectAppends {
             end,
-            referenced_end: end,
+            referenced_end: if is_open { i64::MIN } else { end },
             reached,
             is_open,
             is_deleted: self.is_deleted,

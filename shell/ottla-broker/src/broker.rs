@@ -249,6 +249,13 @@ impl<E: Env> Broker<E> {
         }
     }
 
+    /// Returns a function that counts the data directories that have failed in this run. It still works after the shutdown, whose last
+    /// sync may fail.
+    pub fn failed_directories(&self) -> impl Fn() -> usize + use<E> {
+        let dirs = self.node.data_dirs.clone();
+        move || dirs.iter().filter(|dir| dir.failed().is_some()).count()
+    }
+
     /// The id of this node's cluster.
     pub fn cluster_id(&self) -> &str {
         &self.node.identity.cluster_id

@@ -201,20 +201,30 @@ impl<E: Env> Volume<E> {
     ///
     /// The writer and the flusher sync the same files, and the kernel reports lost bytes to only one of them. So once a
     /// sync has failed, all others fail too, also those that have already begun.
+    ///
+    /// The kernel keeps each file's error until some process has seen it. So a shutdown and a recovery go on to the other files after
+    /// a failure. Otherwise each such file would fail one further start.
     pub(crate) fn sync(&self, work: &SyncWork) -> Result<(), DiskError> {
         let gone = |error: &DiskError| error.source.kind() == std::io::ErrorKind::NotFound;
+        let mut first_error = None;
         for path in work.files.iter().filter(|_| !planted(Plant::SegmentNotSynced)) {
             match self.handles.existing(path) {
                 Ok(file) => {
                     let _turn = file.sync_turn.lock();
                     let synced = file.sync_data().map_err(DiskError::at(SYNC, path));
-                    synced.map_err(|error| self.note_failed_sync(error))?;
+                    match synced.map_err(|error| self.note_failed_sync(error)) {
+                        Err(error) if self.is_recovering() || self.wal.is_sealed() => {
+                            first_error.get_or_insert(error);
+                        }
+                        synced => synced?,
+                    }
                 }
                 // The file was deleted since, so nothing refers to it.
                 Err(error) if gone(&error) => {}
                 Err(error) => return Err(error),
             }
         }
+        first_error.map_or(Ok(()), Err)?;
         for folder in &work.folders {
             match self.env.disk().sync_dir(folder).map_err(DiskError::at(SYNC, folder)) {
                 Err(error) if !gone(&error) => return Err(self.note_failed_sync(error)),

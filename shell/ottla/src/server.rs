@@ -209,7 +209,10 @@ async fn serve(
     };
     readiness::stopping();
     drop(backup);
+    let failed_directories = broker.failed_directories();
+    let failed_before = failed_directories();
     stop(broker, (!failed).then_some(mirror), signals).await;
+    let failed = failed || failed_directories() > failed_before;
     tracing::info!("stopped");
     ServeOutcome::Ended(if failed { Exit::Failed } else { Exit::Done })
 }

@@ -304,6 +304,34 @@ fn a_restart_writes_the_bytes_of_a_failed_sync_again() {
     assert!(reopened(&sim.disk("n"), &options) == [value(0), value(1), large], "records are lost");
 }
 
+/// Goal: the same holds with `flush=none`, where the segments have the only copy. Method: the sync of a shutdown fails.
+#[test]
+fn a_restart_writes_the_bytes_of_a_failed_sync_again_without_flushes() {
+    let sim = Sim::new(1);
+    let env = sim.node("n");
+    let disk = sim.disk("n");
+    let options = DataDirOptions {
+        flush: FlushMode::None,
+        direct_append_bytes_min: Some(2000),
+        ..small(Path::new("/data"))
+    };
+    let (dir, _) = DataDir::open(env.clone(), options.clone()).unwrap();
+    let partition = dir.create_partition(&id("t", 1, 0), config()).unwrap();
+    sim.block_on(async {
+        assert_eq!(produce(&env, &dir, &partition, 0).await, Answer::Acknowledged);
+        env.sleep(Duration::from_secs(120)).await;
+        assert_eq!(produce(&env, &dir, &partition, 1).await, Answer::Acknowledged);
+        disk.plan(DiskFault::new(Errno::InputOutput).on(&[Call::SyncData]).at("0.log").times(1));
+        dir.close().await;
+        assert!(dir.failed().is_some());
+    });
+    sim.kill("n");
+    let (dir, _) = DataDir::open(sim.restart("n"), options.clone()).unwrap();
+    sim.block_on(dir.close());
+    assert!(dir.failed().is_none());
+    assert!(reopened(&sim.disk("n"), &options) == [value(0), value(1)], "records are lost");
+}
+
 /// Goal: a retried write of the write-ahead log has the same bytes. Here the write reports an error although it was carried out,
 /// and more records arrive before the retry. With those, the write would go to the next file, and recovery would find two WAL
 /// groups for one position.

@@ -53,7 +53,7 @@ pub(super) struct MovePlanner<'a> {
 pub(super) struct MoveProposal {
     pub(super) moves: Vec<ProposedMove>,
     pub(super) hindrances: Vec<BalanceProblem>,
-    /// The slow brokers, if further moves wait for their recovery.
+    /// The slow brokers, if moves may wait for their recovery.
     awaited_brokers: Vec<i32>,
     /// The partitions with a running reassignment that is able to finish. The plan assumes that these have already finished.
     pub(super) moves_in_progress: Vec<TopicPartition>,
@@ -116,7 +116,7 @@ impl<'a> MovePlanner<'a> {
         // A full disk that no move can relieve names no partition. It is only a warning, and does not make the plan incomplete.
         let is_blocked = plan.hindrances.iter().any(|one| one.partition.is_some());
         let mut awaited_brokers = Vec::new();
-        if self.leaving.is_none() && plan.moves.is_empty() {
+        if self.leaving.is_none() {
             awaited_brokers = awaited_slow_brokers(&view, &self.goals);
         }
         self.is_partial = is_blocked || has_left_out(&view) || !awaited_brokers.is_empty();
@@ -219,7 +219,7 @@ impl MoveProposal {
         }
         for id in &self.awaited_brokers {
             output::eprint_line(&format!(
-                "further moves wait for broker {id}, which is slow; run this again once it has not stalled for two minutes"
+                "broker {id} is slow, so moves to or from it must wait; run this again once it has not stalled for two minutes"
             ));
         }
     }
