@@ -96,11 +96,11 @@ fn new_partitions_avoid_a_directory_without_room() {
     });
 }
 
-/// Goal: only a failure of its disk takes a directory offline at startup. Method: opening its files fails, from the first one on and
-/// from its write-ahead log on.
+/// Goal: only a failure of its disk takes a directory offline at startup. Method: a file cannot be opened, either while the
+/// directories are checked or while they are opened.
 #[test]
 fn a_lack_of_descriptors_or_memory_fails_the_start() {
-    for path in ["/b/meta.properties", "/b/wal"] {
+    for path in ["/b/meta.properties", "/b/.lock"] {
         let online_after = |errno| {
             let sim = Sim::new(1);
             let env = sim.node("n");
