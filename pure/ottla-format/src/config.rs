@@ -123,17 +123,20 @@ impl LogConfig {
     /// The size at which a segment ends.
     ///
     /// Retention removes only whole segments, so a log exceeds its size limit by up to one of them. With the default of 1 GiB, a
-    /// limit of some megabytes would have no effect. So a segment has at most half of the smallest limit.
+    /// limit of some megabytes would have no effect. So a segment has at most half of the smallest limit. A local limit does
+    /// not lower it below [`TIER_OBJECT_BYTES_MIN`].
     pub fn roll_bytes(&self) -> u32 {
         if !self.adapts_segment_bytes {
             return self.segment_bytes;
         }
         let total = self.cleanup_policy.delete.then_some(self.retention_bytes);
         let local = self.tier.uploads().then_some(self.tier.local_retention_bytes);
-        let limits = total.into_iter().chain(local).filter(|limit| *limit >= 0);
-        let half =
-            limits.min().map_or(u32::MAX, |limit| u32::try_from(limit / 2).unwrap_or(u32::MAX));
-        half.max(ROLL_BYTES_MIN).min(self.segment_bytes)
+        let half = |limit: Option<i64>| {
+            let limit = limit.filter(|limit| *limit >= 0);
+            limit.and_then(|limit| u32::try_from(limit / 2).ok()).unwrap_or(u32::MAX)
+        };
+        let for_total = half(total).max(ROLL_BYTES_MIN);
+        half(local).max(TIER_OBJECT_BYTES_MIN).min(for_total).min(self.segment_bytes)
     }
 }
 
@@ -170,6 +173,8 @@ impl Default for LogConfig {
     }
 }
 
+/// The size from which an object in the tier is worth its requests. It takes about 27 with three replicas, or 800 for a GB.
+pub const TIER_OBJECT_BYTES_MIN: u32 = 32 << 20;
 /// The least `segment.bytes` that Kafka allows.
 const ROLL_BYTES_MIN: u32 = 1 << 20;
 const DAY_MS: i64 = 86_400_000;

@@ -110,12 +110,13 @@ impl IssuedClaims {
         process: Uuid,
         listed: &[TierClaim],
     ) -> TierClaim {
-        let own = || listed.iter().filter(|claim| claim.node_id == terms.node_id);
-        let known = own().map(|claim| claim.sequence).chain(self.sequences.iter().map(|one| one.1));
+        let own = listed.iter().filter(|claim| claim.node_id == terms.node_id);
+        let known = own.map(|claim| claim.sequence).chain(self.sequences.iter().map(|one| one.1));
         let sequence = known.max().unwrap_or(0).saturating_add(1);
-        // Keep the claims of earlier processes unless the bucket has a later one, because their writes may still be in flight.
-        let written = own().map(|claim| claim.sequence).max().unwrap_or(0);
-        self.sequences.retain(|(earlier, last)| *earlier != process && *last >= written);
+        // Keep the claims of earlier processes even if this bucket has a later one. Its URL may be mistyped, and one of them is then
+        // the newest in the right bucket.
+        self.sequences.retain(|(earlier, _)| *earlier != process);
+        self.sequences.drain(..self.sequences.len().saturating_sub(EARLIER_PROCESSES_MAX));
         self.sequences.push((process, sequence));
         self.generations = terms.generations.to_vec();
         TierClaim { generation: terms.generation(), node_id: terms.node_id, sequence, process }
@@ -158,6 +159,8 @@ impl ClaimCheck<'_> {
     }
 }
 
+const EARLIER_PROCESSES_MAX: usize = 100;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,6 +194,18 @@ mod tests {
         for invalid in [&[2][..], &[1, 1], &[0, 1], &[]] {
             assert_eq!(terms(invalid, &copy).judge(&bucket), Err(ClaimRefusal::InvalidGenerations));
         }
+    }
+
+    #[test]
+    fn starts_with_a_mistyped_url_do_not_cost_the_right_bucket() {
+        let none = IssuedClaims::default();
+        let mut issued = none.clone();
+        let right = [issued.issue(terms(&[], &none), FIRST, &[])];
+        let mut wrong = Vec::new();
+        for start in 2..20 {
+            wrong = vec![issued.issue(terms(&[], &none), Uuid([start; 16]), &wrong)];
+        }
+        assert_eq!(terms(&[], &issued).judge(&right), Ok(()));
     }
 
     #[test]

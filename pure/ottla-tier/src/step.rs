@@ -7,6 +7,7 @@
 
 use std::ops::Range;
 
+use ottla_format::config::TIER_OBJECT_BYTES_MIN;
 use ottla_format::retention::Breach;
 
 use crate::catalogue::TierCatalogue;
@@ -325,10 +326,9 @@ fn is_whole(log: &TieredLog, due: &TierUpload) -> bool {
 /// several billed requests. With old timestamps or a short local retention, every check would find such records due.
 pub fn is_small_upload(log: &TieredLog, due: &TierUpload) -> bool {
     log.segments.last().is_some_and(|active| {
-        active.base_offset < due.offsets.end && active.size < SMALL_OBJECT_BYTES
+        active.base_offset < due.offsets.end && active.size < u64::from(TIER_OBJECT_BYTES_MIN)
     })
 }
 
-const SMALL_OBJECT_BYTES: u64 = 16 << 20;
 /// The maximum number of objects that one step deletes.
 const DELETIONS_MAX: usize = 1000;

@@ -132,6 +132,19 @@ fn the_active_segment_and_a_delayed_one_wait_for_local_retention() {
 }
 
 #[test]
+fn a_small_local_limit_does_not_make_small_objects() {
+    let segment_mib = |local_bytes, total_bytes| {
+        let mut config = LogConfig::clone(&log(0, 0, |_| {}).config);
+        config.adapts_segment_bytes = true;
+        config.tier.local_retention_bytes = local_bytes;
+        config.retention_bytes = total_bytes;
+        config.roll_bytes() >> 20
+    };
+    let limits = [(1, -1), (200 << 20, -1), (-1, -1), (1, 6 << 20)];
+    assert_eq!(limits.map(|(local, total)| segment_mib(local, total)), [32, 100, 1024, 3]);
+}
+
+#[test]
 fn local_records_go_up_to_the_end_of_an_object_and_never_across_a_hole() {
     let due = log(0, 0, |config| config.tier.local_retention_bytes = 35);
     let end = |objects: &[TierObject], log: &TieredLog| {

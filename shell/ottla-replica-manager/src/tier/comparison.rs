@@ -64,14 +64,18 @@ impl<E: Env> NodeTier<E> {
 
 /// Whether the first batch of `local` contradicts `tiered`, the last batch of an object.
 ///
-/// Replicas may legitimately differ where the cleaner removed records before the topic was tiered, and where a loss was accepted.
+/// Replicas may legitimately differ where the cleaner removed records or set a delete horizon before the topic was tiered, and where a
+/// loss was accepted.
 /// Damage on the disk is no contradiction either. The CRC does not cover a batch's base offset, so a damaged batch may show the
 /// offset of the next one.
 fn contradicts(local: &Bytes, tiered: &BatchHeader) -> bool {
     let mut all = batches(local).map_while(Result::ok);
     let Some((local, bytes)) = all.next() else { return false };
-    let is_complete =
-        |batch: &BatchHeader| batch.records_count > batch.last_offset_delta && !batch.is_control();
+    let is_complete = |batch: &BatchHeader| {
+        batch.records_count > batch.last_offset_delta
+            && !batch.is_control()
+            && batch.delete_horizon_ms().is_none()
+    };
     local.base_offset <= tiered.last_offset()
         && local.partition_leader_epoch == tiered.partition_leader_epoch
         && is_complete(&local)
@@ -93,6 +97,22 @@ mod tests {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         builder.push(5, None, Some(value), &[]);
         [&offset.to_be_bytes()[..], &builder.build()[8..]].concat()
+    }
+
+    #[test]
+    fn the_delete_horizons_of_replicas_may_differ() {
+        let tombstone = |delete_horizon_ms| {
+            let mut builder =
+                BatchBuilder::new(BatchOptions { delete_horizon_ms, ..Default::default() });
+            builder.push(5, Some(b"key"), None, &[]);
+            builder.build()
+        };
+        for (local, tiered) in [(Some(7), Some(8)), (None, Some(8)), (Some(7), None)] {
+            assert!(!contradicts(
+                &tombstone(local),
+                &BatchHeader::parse(&tombstone(tiered)).unwrap()
+            ));
+        }
     }
 
     #[test]
