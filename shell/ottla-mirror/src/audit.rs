@@ -3,15 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use ottla_client::cluster::Topic;
 use ottla_client::copying::comparison::{setting_differences, shape_differences};
 use ottla_client::copying::description::{
     DescribedSettings, TIERED, TopicDescription, compared_keys,
 };
-use ottla_client::copying::walk::{RecordWalk, first_record, offsets};
-use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
+use ottla_client::copying::walk::{RecordWalk, first_record, leader, offsets};
+use ottla_client::{Client, Isolation, Lane, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::DescribeLogDirsRequest;
+use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
 
 use crate::context::MirrorContext;
 use crate::error::MirrorError::{Source, Target};
@@ -54,20 +59,30 @@ pub(crate) async fn audit<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Ve
         let name = original.name.as_str();
         let mut found = Vec::new();
         let settings = sides.as_ref().map(|(_, copy)| copy.settings.clone()).unwrap_or_default();
-        let mut has_others = false;
+        let is_compacted = sides.as_ref().is_ok_and(|(one, _)| one.settings.has_policy("compact"));
         for (route, map, foreign) in &copied[name] {
             let logs = (&in_source, &in_target);
             found.extend(missing_copies(context, (route, map), logs, &settings).await?);
-            found.extend(earlier_offsets(route, map, &in_target));
+            if let Some(log) = in_target.get(&route.target) {
+                let earlier = earlier_records(&context.target, route, map, log, is_compacted).await;
+                found.extend(earlier.unwrap_or_else(|error| {
+                    // A mirror needs no right to read its copies, and the earlier offsets may be only its own aborted ones.
+                    let is_denied = error.code() == Some(ErrorCode::TopicAuthorizationFailed);
+                    let detail = format!("{} may have records twice: {error}", route.target);
+                    Some((if is_denied { Differs } else { Fault }, detail))
+                }));
+            }
             let others = later_records(&context.target, (route, map, foreign), &in_target).await;
-            has_others |= others.is_some();
             found.extend(others.map(|detail| (Differs, detail)));
         }
+        let has_same_records = found.is_empty();
         match &sides {
-            Ok(sides) => found.extend(differences(sides).into_iter().map(|one| (Differs, one))),
-            Err(fault) => found.push((Differs, format!("its settings are unknown: {fault}"))),
+            Ok(sides) => found.extend(differences(sides)),
+            Err(fault) => {
+                found.push((Fault, format!("the settings of \"{name}\" are unknown: {fault}")))
+            }
         }
-        if !has_others && found.iter().all(|(verdict, _)| *verdict != Fault) {
+        if has_same_records && found.iter().all(|(verdict, _)| *verdict != Fault) {
             let replicas = sides.map_or(0, |(_, copy)| copy.replicas).max(1);
             let partitions = counted(copy.partitions.len() as u64, "partition");
             let replicas = counted(replicas as u64, "replica");
@@ -97,9 +112,28 @@ pub(crate) async fn describe_pairs<E: Env>(
         .collect())
 }
 
-fn differences((original, copy): &(TopicDescription, TopicDescription)) -> Vec<String> {
-    let keys = BTreeSet::from_iter(compared_keys());
-    [shape_differences(original, copy), setting_differences(original, copy, &keys)].concat()
+fn differences(sides: &(TopicDescription, TopicDescription)) -> Vec<(MirrorVerdict, String)> {
+    let settings = setting_differences(&sides.0, &sides.1, &BTreeSet::from_iter(compared_keys()));
+    let mut found = shape_verdicts(&sides.0, &sides.1);
+    found.extend(settings.into_iter().map(|one| (Differs, one)));
+    found
+}
+
+/// Judges the partitions and the replicas of a copy. If a compacted topic has another number of partitions in the target, a key's next
+/// value would go to another partition, and its old value would never be removed. So that is a fault.
+pub(crate) fn shape_verdicts(
+    original: &TopicDescription,
+    copy: &TopicDescription,
+) -> Vec<(MirrorVerdict, String)> {
+    let moves_keys =
+        original.settings.has_policy("compact") && copy.partitions != original.partitions;
+    // A difference in the number of partitions is always the first in the list.
+    let verdict = |at| if moves_keys && at == 0 { Fault } else { Differs };
+    shape_differences(original, copy)
+        .into_iter()
+        .enumerate()
+        .map(|(at, one)| (verdict(at), one))
+        .collect()
 }
 
 /// Returns a message if the target has removed the copy of a record that the source still has.
@@ -116,10 +150,7 @@ pub(crate) async fn missing_copies<E: Env>(
     else {
         return Ok(None);
     };
-    let advice = format!(
-        "delete topic \"{}\" in the target, and the mirror copies it again",
-        route.target.topic
-    );
+    let advice = copy_again(route);
     if let Some(end) = map.last().map(|run| run.target_end()).filter(|end| target.end < *end) {
         let fault = format!(
             "{} in the target ends at offset {}, although the mirror had written up to {end}; {advice}",
@@ -145,8 +176,18 @@ pub(crate) async fn missing_copies<E: Env>(
                 removed.end - 1,
                 route.source
             );
-            return Ok(Some(match limit("retention.bytes") {
+            let is_explained = match limit("retention.bytes") {
+                // A running mirror repeats this check, and cannot afford to read the log each time.
                 Some(bytes) if !target.is_empty() => {
+                    !context.options.until_caught_up
+                        || is_near_limit(&context.target, &route.target, target, bytes)
+                            .await
+                            .map_err(Target)?
+                }
+                _ => false,
+            };
+            return Ok(Some(match limit("retention.bytes") {
+                Some(bytes) if is_explained => {
                     (Differs, format!("{lack}: it has retention.bytes={bytes}"))
                 }
                 _ => (Fault, format!("{lack}; {advice}")),
@@ -161,19 +202,91 @@ pub(crate) async fn missing_copies<E: Env>(
     Ok((expired > 0).then_some((Differs, detail)))
 }
 
-fn earlier_offsets(
+/// Whether a log is large enough that `retention.bytes` may have removed records from it. Retention never leaves less than the limit.
+/// Half of it is enough here, because the log may change meanwhile.
+async fn is_near_limit<E: Env>(
+    target: &Client<E>,
+    copy: &TopicPartition,
+    log: &Range<i64>,
+    limit_bytes: i64,
+) -> Result<bool> {
+    let enough = limit_bytes / 2;
+    let topic = DescribableLogDirTopic {
+        topic: copy.topic.clone(),
+        partitions: vec![copy.partition],
+        ..Default::default()
+    };
+    let request = DescribeLogDirsRequest { topics: Some(vec![topic]), ..Default::default() };
+    let response =
+        target.call(leader(target, copy).await?, Lane::default(), &request, Duration::ZERO).await?;
+    let has_enough = |topic: &DescribeLogDirsTopic| {
+        topic.partitions.iter().any(|one| one.partition_size >= enough)
+    };
+    if response.results.iter().any(|dir| dir.topics.iter().any(has_enough)) {
+        return Ok(true);
+    }
+    // The answer lacks the bytes in the tier, and is empty for a user who may not describe the cluster.
+    let mut walk = RecordWalk::new(target, copy, log.clone());
+    while (walk.fetched_bytes as i64) < enough && walk.next().await?.is_some() {}
+    Ok(walk.fetched_bytes as i64 >= enough)
+}
+
+/// Returns a message if the target has records before the mirror's first copy. That is a fault if they are copies of the same records,
+/// unless compaction removes it again.
+async fn earlier_records<E: Env>(
+    target: &Client<E>,
     route: &CopyRoute,
     map: &OffsetMap,
-    in_target: &PartitionLogs,
-) -> Option<(MirrorVerdict, String)> {
-    let log = in_target.get(&route.target)?;
-    let count = u64::try_from(map.first_target().unwrap_or(log.end) - log.start).ok()?;
-    let detail = format!(
-        "{} has {} before this mirror's first copy; `ottla mirror verify` tells whether they are records",
-        route.target,
-        counted(count, "offset")
-    );
-    (count > 0).then_some((Differs, detail))
+    log: &Range<i64>,
+    is_compacted: bool,
+) -> Result<Option<(MirrorVerdict, String)>> {
+    let copy = &route.target;
+    let first = map.first_target().unwrap_or(log.end);
+    let earlier = log.start..first.min(log.end);
+    let own = first..log.end;
+    if first_record(target, copy, earlier.clone()).await?.is_none() {
+        return Ok(None);
+    }
+    // Retention may have removed the start of either copy, so look for the first record of each in the other.
+    for (one, other) in [(&earlier, &own), (&own, &earlier)] {
+        if !is_compacted
+            && let Some((first, second)) = repeated_start(target, copy, one, other).await?
+        {
+            let advice = copy_again(route);
+            let fault = format!(
+                "{copy} has records twice, from offset {first} and from offset {second} on; {advice}"
+            );
+            return Ok(Some((Fault, fault)));
+        }
+    }
+    let detail = format!("{copy} has records of another writer before this mirror's first copy");
+    Ok(Some((Differs, detail)))
+}
+
+/// If the first record in `one` range of offsets is in the `other` range too, returns both of its offsets.
+async fn repeated_start<E: Env>(
+    target: &Client<E>,
+    copy: &TopicPartition,
+    one: &Range<i64>,
+    other: &Range<i64>,
+) -> Result<Option<(i64, i64)>> {
+    let Some(first) = RecordWalk::new(target, copy, one.clone()).next().await? else {
+        return Ok(None);
+    };
+    let mut walk = RecordWalk::new(target, copy, other.clone());
+    while let Some(record) = walk.next().await? {
+        if record.timestamp == first.timestamp
+            && record.key == first.key
+            && record.value == first.value
+        {
+            return Ok(Some((first.offset, record.offset)));
+        }
+    }
+    Ok(None)
+}
+
+fn copy_again(route: &CopyRoute) -> String {
+    format!("delete topic \"{}\" in the target, and the mirror copies it again", route.target.topic)
 }
 
 /// Returns a message if another producer has written records among or after the copied ones, as a test after a trial run does.

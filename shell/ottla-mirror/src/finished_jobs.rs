@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_client::TopicPartition;
 use ottla_client::copying::queues::{finish_jobs, joined};
-use ottla_client::copying::walk::first_record;
+use ottla_client::copying::walk::{RecordWalk, first_record};
 use ottla_env::Env;
 
 use crate::context::MirrorContext;
@@ -69,6 +69,14 @@ async fn copy_partition<E: Env>(
         copies.push(first.max(start)..end);
         count += range.end.abs_diff(range.start);
     }
+    // The markers of the mirror's own transactions are no jobs, but would count in the queue's backlog.
+    for offset in map.target_ends() {
+        let mut walk = RecordWalk::new(&context.target, &route.target, offset..offset + 1);
+        if offset >= start && walk.next().await.map_err(Target)?.is_none() && walk.rest.is_empty() {
+            copies.push(offset..offset + 1);
+        }
+    }
+    copies.sort_unstable_by_key(|range| range.start);
     let copies = joined(copies.into_iter());
     if !copies.is_empty() {
         let name = std::slice::from_ref(&route.target.topic);

@@ -55,7 +55,7 @@ pub(crate) struct GroupPlace {
     offset: i64,
     metadata: Str,
     /// The target offset according to the offset map. `None` before the first copy.
-    translated: Option<i64>,
+    pub(crate) translated: Option<i64>,
     forgotten: Option<ForgottenRuns>,
     foreign: ForeignOffsets,
 }

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use ottla_client::Client;
 use ottla_client::admin::{AclBinding, AclOperation};
+use ottla_client::copying::walk::{first_record, offset};
+use ottla_client::{Client, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;
 
@@ -244,6 +245,18 @@ impl<E: Env> MirrorInspection<'_, E> {
             return Ok(());
         }
         let places = groups::places(context, &offsets);
+        for place in places.iter().filter(|place| place.translated.is_none()) {
+            let at = &place.route.source;
+            if has_record(&context.source, at).await.map_err(Source)? {
+                let fault = format!(
+                    "its offset in {at} cannot be checked, because the mirror \"{}\" has copied no record of it; give the --name of \
+                     the mirror that has",
+                    context.name()
+                );
+                self.add(Fault, thing, fault);
+                return Ok(());
+            }
+        }
         let mut moves = translator.moves(context, group, &places).await?;
         // A running mirror sets the start offsets that the source reports for a share group, and a one-off mirror sets the exact
         // ones. Accept either.
@@ -291,9 +304,10 @@ impl<E: Env> MirrorInspection<'_, E> {
                 if is_known { ", unless the mirror has CLUSTER_ACTION in the target" } else { "" };
             return Ok(Some(format!("; it will run up to {count} finished jobs again{unless}")));
         }
-        let copies = jobs.starts.keys().map(|at| {
-            ottla_client::TopicPartition::new(context.options.target_name(&at.topic), at.partition)
-        });
+        let copies = jobs
+            .starts
+            .keys()
+            .map(|at| TopicPartition::new(context.options.target_name(&at.topic), at.partition));
         let copies =
             Vec::from_iter(copies.filter(|at| context.target.cluster().topic(&at.topic).is_some()));
         let in_target =
@@ -339,6 +353,11 @@ impl<E: Env> MirrorInspection<'_, E> {
         self.add(LeftOut, ("user", "*"), "no client can read passwords; add users in the target");
         Ok(())
     }
+}
+
+async fn has_record<E: Env>(client: &Client<E>, at: &TopicPartition) -> ottla_client::Result<bool> {
+    let end = offset(client, at, OffsetSpec::Latest, Isolation::ReadCommitted).await?;
+    Ok(first_record(client, at, 0..end).await?.is_some())
 }
 
 fn rule(acl: &AclBinding) -> String {

@@ -70,6 +70,11 @@ impl OffsetMap {
         Some(run.target.saturating_add(source.saturating_sub(run.source).min(run.count).max(0)))
     }
 
+    /// The target's offset after each run of copies.
+    pub(crate) fn target_ends(&self) -> Vec<i64> {
+        self.0.iter().map(|run| run.target_end()).collect()
+    }
+
     /// The target's offset of the first copy.
     pub(crate) fn first_target(&self) -> Option<i64> {
         self.0.first().map(|run| run.target)

@@ -132,20 +132,24 @@ pub async fn finish_jobs<E: Env>(
     (topic, partition): (&Topic, i32),
     finished: &[Range<i64>],
 ) -> Result<()> {
-    let mut backoff = target.backoff();
-    loop {
-        match write_state(target, group, (topic, partition), finished).await {
-            Ok(()) => return Ok(()),
-            Err(error) => backoff.wait(error).await?,
+    let mut count = 0;
+    for ranges in finished.chunks(WRITTEN_RANGES_MAX) {
+        count += ranges.iter().map(|range| range.end - range.start).sum::<i64>();
+        let mut backoff = target.backoff();
+        while let Err(error) = write_state(target, group, (topic, partition), ranges, count).await {
+            backoff.wait(error).await?;
         }
     }
+    Ok(())
 }
 
+/// Adds ranges to the stored state, which then has `count` finished jobs.
 async fn write_state<E: Env>(
     target: &Client<E>,
     group: &Str,
     (topic, partition): (&Topic, i32),
     finished: &[Range<i64>],
+    count: i64,
 ) -> Result<()> {
     let doing = || format!("mark the finished jobs of \"{group}\" in {}-{partition}", topic.name);
     let unanswered = || Error::answer(-1, doing(), None);
@@ -167,7 +171,6 @@ async fn write_state<E: Env>(
         delivery_count: 1,
         ..Default::default()
     };
-    let count = finished.iter().map(|range| range.end - range.start).sum::<i64>();
     let partitions = vec![write::PartitionData {
         partition,
         state_epoch: state.state_epoch,
@@ -202,6 +205,8 @@ async fn find_coordinator<E: Env>(target: &Client<E>, key: String) -> Result<Tar
 
 /// The key of a share group that names its dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// A share coordinator stores a write as one record, and rejects more ranges than these.
+const WRITTEN_RANGES_MAX: usize = 40_000;
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 /// The delivery states Acknowledged and Archived.

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use ottla_client::TopicPartition;
 use ottla_client::cluster::Topic;
-use ottla_client::copying::comparison::{PartitionComparison, UnreadableSide, shape_differences};
+use ottla_client::copying::comparison::{PartitionComparison, UnreadableSide};
 use ottla_client::copying::description::DescribedSettings;
 use ottla_client::copying::walk::{RecordWalk, first_record};
 use ottla_env::Env;
 
 use super::{MirrorInspection, counted};
-use crate::audit::{PartitionLogs, describe_pairs, logs};
+use crate::audit::{PartitionLogs, describe_pairs, logs, shape_verdicts};
 use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
 use crate::lease::ALIVE;
@@ -65,22 +65,14 @@ impl<E: Env> MirrorInspection<'_, E> {
                     self.add(MirrorVerdict::Fault, thing, fault);
                 }
             }
-            // If a compacted topic has another partition count in the target, a key's next value would go to another partition, and
-            // its old value would never be removed.
-            let moves_keys = is_compacted && copy.partitions.len() != original.partitions.len();
-            if let Some(total) = total.filter(|_| !moves_keys) {
+            let shape = shape_verdicts(&sides.0, &sides.1);
+            if let Some(total) = total
+                && shape.iter().all(|(verdict, _)| *verdict != MirrorVerdict::Fault)
+            {
                 let unit = if is_compacted { "key" } else { "record" };
                 self.add(MirrorVerdict::Ok, thing, counted(total, unit));
             }
-            // A difference in the number of partitions is always the first in the list.
-            for (at, difference) in shape_differences(&sides.0, &sides.1).into_iter().enumerate() {
-                let is_fault = moves_keys && at == 0;
-                self.add(
-                    if is_fault { MirrorVerdict::Fault } else { MirrorVerdict::Differs },
-                    thing,
-                    difference,
-                );
-            }
+            shape.into_iter().for_each(|(verdict, detail)| self.add(verdict, thing, detail));
         }
         Ok(())
     }

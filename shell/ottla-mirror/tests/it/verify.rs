@@ -117,7 +117,11 @@ fn a_topic_that_two_mirrors_have_copied_is_a_difference() {
         catch_up((source, target), MirrorOptions { name: Some("trial".into()), ..all_topics() })
             .await;
         target.admin().delete_topic(&"__ottla_mirror_trial".into()).await.unwrap();
-        catch_up((source, target), all_topics()).await;
+        let reason = refusal((source, target), all_topics()).await;
+        assert!(
+            reason.contains("t-0 has records twice, from offset 0 and from offset 10 on"),
+            "{reason}"
+        );
         let expected = ["the source lacks the record at offset 10 of the copy of t-0"];
         assert_eq!(faults((source, target)).await, expected);
     });
@@ -142,12 +146,47 @@ fn a_target_that_was_emptied_fails_the_migration_until_its_topic_is_deleted() {
 }
 
 #[test]
+fn a_size_limit_explains_removed_copies_only_if_the_rest_is_near_it() {
+    for (limit, is_explained) in [("1000000000", false), ("100", true)] {
+        run(13, 1, async |_, source, target| {
+            source.create("t", 1, &[("retention.bytes", limit)]).await;
+            source.write("t", 0..10).await;
+            catch_up((source, target), all_topics()).await;
+            target.admin().delete_records(&TopicPartition::new("t", 0), 10).await.unwrap();
+            source.write("t", 10..15).await;
+            let options = MirrorOptions { until_caught_up: true, ..all_topics() };
+            let mut migration = mirror(&source.env, (source, target), options);
+            assert_eq!(migration.ended().await.is_ok(), is_explained);
+            let lines = migration.progress().outcome().lines;
+            let verdict = if is_explained { MirrorVerdict::Differs } else { MirrorVerdict::Fault };
+            assert_eq!(Vec::from_iter(lines.iter().map(|one| one.verdict)), [verdict]);
+        });
+    }
+}
+
+#[test]
+fn a_group_cannot_be_checked_without_the_name_of_its_mirror() {
+    run(14, 1, async |_, source, target| {
+        source.write("t", 0..10).await;
+        catch_up((source, target), MirrorOptions { name: Some("move".into()), ..all_topics() })
+            .await;
+        for (site, offset) in [(source, 1), (target, 10)] {
+            let offsets = [(TopicPartition::new("t", 0), offset)].into();
+            site.admin().set_group_offsets(&"g".into(), &offsets).await.unwrap();
+        }
+        let found = faults((source, target)).await;
+        assert!(matches!(&found[..], [one] if one.contains("give the --name")), "{found:?}");
+    });
+}
+
+#[test]
 fn a_compacted_copy_with_more_partitions_is_a_difference() {
     run(7, 1, async |_, source, target| {
         source.create("t", 1, &[("cleanup.policy", "compact")]).await;
         target.create("t", 3, &[("cleanup.policy", "compact")]).await;
         source.write("t", 0..10).await;
-        catch_up((source, target), all_topics()).await;
+        let reason = refusal((source, target), all_topics()).await;
+        assert!(reason.contains("3 partitions instead of 1"), "{reason}");
         let expected = [
             "it has 3 partitions instead of 1, so producers choose other partitions for their keys",
         ];
