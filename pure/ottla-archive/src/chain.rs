@@ -320,6 +320,17 @@ impl PartitionChain {
         }))
     }
 
+    /// Whether a fetch response for the last copied offset shows other records than those that were copied. `None` if it has no
+    /// batch. Each replica of a compacted topic rewrites its batches at its own time, so their CRCs prove nothing.
+    pub fn is_replaced_in(&self, answer: &Bytes, is_compacted: bool) -> Option<bool> {
+        let (header, _) = batches(answer).next()?.ok()?;
+        let is_in_place = header.next_offset() == self.end
+            && self.last.is_some_and(|last| last.leader_epoch == header.partition_leader_epoch);
+        let agrees =
+            header.base_offset >= self.end || self.admits(&header) || is_compacted && is_in_place;
+        Some(!agrees)
+    }
+
     /// Whether a batch that begins below `end` agrees with the copy.
     fn admits(&self, header: &BatchHeader) -> bool {
         let Some(last) = self.last else {

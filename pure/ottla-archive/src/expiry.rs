@@ -30,9 +30,45 @@ pub fn retention_ms(wish: RetentionWish, stored_ms: Option<i64>, history_ms: i64
     }
 }
 
-/// Whether a restore point is too old to keep. The newest never is.
-pub fn is_expired(point: &PointHead, newest: &PointHead, keep_ms: i64) -> bool {
-    point.number < newest.number && newest.time_ms.saturating_sub(point.time_ms) > keep_ms
+/// Decides how much of the time since the `previous` restore point counts towards expiry.
+///
+/// After a long outage, or while a clock is far ahead, all restore points look older than the retention. One new restore point would
+/// then delete the whole history, just when it is needed. So an interval counts as at most twice the recent ones, or an eighth of
+/// the retention if that is more. A steady schedule counts in full, however long its intervals are.
+pub fn count_time(head: &mut PointHead, previous: &PointHead, keep_ms: i64) {
+    let elapsed_ms = head.time_ms.saturating_sub(previous.time_ms);
+    let limit_ms = previous.interval_ms.saturating_mul(2).max(keep_ms / 8).max(1);
+    let counted_ms = elapsed_ms.clamp(0, limit_ms);
+    // A long interval is forgotten only as time passes, so that a further run by hand does not make a daily schedule look like an outage.
+    head.interval_ms = counted_ms.max(previous.interval_ms.saturating_sub(counted_ms));
+    head.uncounted_ms = previous.uncounted_ms.saturating_add(elapsed_ms - counted_ms);
+}
+
+/// The moment at which restore points are checked for expiry.
+#[derive(Debug, Clone, Copy)]
+pub struct ExpiryCheck {
+    pub now_ms: i64,
+    pub keep_ms: i64,
+    /// A person has just lowered the retention, so all time counts.
+    pub is_shortened: bool,
+}
+
+impl ExpiryCheck {
+    /// Whether a restore point is too old to keep. The newest never is. While no restore point can be added, the older half of the
+    /// history still expires, which makes room in a full store.
+    pub fn is_expired(self, point: &PointHead, newest: &PointHead) -> bool {
+        let counted_ms = |head: &PointHead| head.time_ms.saturating_sub(head.uncounted_ms);
+        let since_newest_ms =
+            self.now_ms.saturating_sub(newest.time_ms).min(self.keep_ms / 2).max(0);
+        let age_ms = self.now_ms.saturating_sub(point.time_ms);
+        let counted_age_ms =
+            counted_ms(newest).saturating_sub(counted_ms(point)).saturating_add(since_newest_ms);
+        // A writer of an earlier release drops the uncounted time, which makes all restore points before its own look older. A negative
+        // age comes from a wrong clock, and says nothing.
+        let is_young = (0..=self.keep_ms).contains(&age_ms);
+        let is_old = counted_age_ms > self.keep_ms || self.is_shortened && age_ms > self.keep_ms;
+        point.number < newest.number && is_old && !is_young
+    }
 }
 
 /// Whether to search for unused packs, now that `expired` is deleted and `oldest` is the oldest restore point. The search must list
@@ -55,6 +91,7 @@ pub fn is_unused(
     }
     // The oldest restore point lacks this topic. So the topic was either deleted before that restore point or created after it.
     let was_deleted = gone.is_some_and(|gone| gone.topic_by_id(topic_id).is_some())
+        || oldest.deleted.iter().any(|one| one.id == topic_id)
         || oldest.head.time_ms.saturating_sub(modified_ms) > CLOCKS_APART_MS;
     was_deleted && newest.topic_by_id(topic_id).is_none()
 }

@@ -11,6 +11,7 @@ pub mod footer;
 pub mod pack;
 pub mod chain;
 pub mod point;
+pub mod pins;
 pub mod expiry;
 pub mod decisions;
 pub mod committed;

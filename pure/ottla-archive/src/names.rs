@@ -4,6 +4,7 @@ use ottla_protocol::Uuid;
 
 pub const POINTS: &str = "points";
 pub const PACKS: &str = "packs";
+pub const PINS: &str = "pins";
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const SHARE_TOPIC: &str = "__share_group_state";

@@ -11,7 +11,7 @@ use ottla_protocol::{Str, Uuid};
 
 use crate::chain::{InheritedSetting, PartitionChain, TopicChain};
 use crate::codec::{ArchiveDamage, FieldReader, FieldWriter, Readable, check_format, damage};
-use crate::names::{SHARE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::names::{SHARE_TOPIC, TRANSACTIONS_TOPIC, parse_pack};
 use crate::pack::ClosingBatch;
 
 /// The head of a restore point lies within this many bytes from its start.
@@ -79,6 +79,10 @@ pub struct PointHead {
     pub has_all_settings: bool,
     /// The age at which the restore points of this backup expire. `None` in a point of release 0.4.0.
     pub keep_ms: Option<i64>,
+    /// All time up to this restore point that does not count towards expiry; see [`crate::expiry::count_time`].
+    pub uncounted_ms: i64,
+    /// The usual time between the recent restore points.
+    pub interval_ms: i64,
 }
 
 impl BackupPoint {
@@ -88,6 +92,12 @@ impl BackupPoint {
 
     pub fn topic_by_id(&self, id: Uuid) -> Option<&TopicChain> {
         self.topics.binary_search_by_key(&id, |topic| topic.id).ok().map(|at| &self.topics[at])
+    }
+
+    /// Whether this restore point uses the object with this name.
+    pub fn has_pack(&self, name: &str) -> bool {
+        let Some((id, number)) = parse_pack(name) else { return false };
+        self.topic_by_id(id).is_some_and(|topic| topic.has_pack(number))
     }
 
     /// Describes one of its topics, with this restore point as the last one that has the topic.
@@ -113,11 +123,12 @@ impl BackupPoint {
             .iter()
             .cloned()
             .chain(earlier.topics.iter().map(|one| earlier.stored(one)));
-        let mut deleted = Vec::from_iter(all.filter(|one| {
-            self.topic_by_id(one.id).is_none()
-                && self.head.time_ms.saturating_sub(one.last_time_ms) <= keep_ms
-        }));
-        let forgotten = deleted.drain(..deleted.len().saturating_sub(DELETED_TOPICS_MAX));
+        let mut deleted = Vec::from_iter(all.filter(|one| self.topic_by_id(one.id).is_none()));
+        // An old restore point may outlast the retention, so `deleted_since` must tell that its topics are no longer listed.
+        let is_old =
+            |one: &&StoredTopic| self.head.time_ms.saturating_sub(one.last_time_ms) > keep_ms;
+        let old = deleted.iter().take_while(is_old).count();
+        let forgotten = deleted.drain(..old.max(deleted.len().saturating_sub(DELETED_TOPICS_MAX)));
         let since = earlier.deleted_since.unwrap_or(earlier.head.number);
         self.deleted_since = Some(forgotten.map(|one| one.last_point + 1).fold(since, u64::max));
         self.deleted = deleted;
@@ -181,6 +192,13 @@ impl BackupPoint {
             point.read_additions(&mut body)?;
         }
         Ok(point)
+    }
+
+    /// Whether these bytes are an intact restore point in a later version of the format. Every version must end with the CRC.
+    pub fn is_of_later_release(bytes: &Bytes) -> bool {
+        bytes.starts_with(&FORMAT[..4])
+            && !bytes.starts_with(FORMAT)
+            && FieldReader::checked(bytes.clone()).is_ok()
     }
 
     /// Appends the fields that were added after release 0.4.0. That release ignores them, so its nodes can go on with the backup
@@ -266,6 +284,8 @@ impl PointHead {
             has_all_settings: input.flag()?,
             cluster_id: input.text()?,
             keep_ms: if input.0.is_empty() { None } else { Some(input.number()?) },
+            uncounted_ms: if input.0.is_empty() { 0 } else { input.number()? },
+            interval_ms: if input.0.is_empty() { 0 } else { input.number()? },
         })
     }
 
@@ -277,7 +297,9 @@ impl PointHead {
         );
         out.numbers(&[self.has_whole_transactions.into(), self.has_all_settings.into()]);
         out.bytes(self.cluster_id.as_bytes());
-        out.numbers(self.keep_ms.as_slice());
+        if let Some(keep_ms) = self.keep_ms {
+            out.numbers(&[keep_ms, self.uncounted_ms, self.interval_ms]);
+        }
         out.checksum();
         out.0
     }

@@ -9,6 +9,7 @@ use ottla_protocol::records::{BatchBuilder, BatchOptions, batches};
 use crate::chain::{ChainBreak, InheritedSetting, PartitionChain, TopicChain};
 use crate::decisions::DecisionLog;
 use crate::pack::{OpenPack, PackIndex};
+use crate::pins::{PointPin, RecordLoss};
 use crate::point::{BackupPoint, PointHead};
 use crate::segments::{RestoreStand, SegmentPlan};
 use crate::{expiry, names};
@@ -17,6 +18,8 @@ const DAY_MS: i64 = 24 * 3_600_000;
 const ID: Uuid = Uuid::from_u128(7);
 const POINT: &[u8] = include_bytes!("../tests/stored/point-1");
 const POINT_OF_0_5: &[u8] = include_bytes!("../tests/stored/point-1-of-0.5.0");
+const POINT_OF_0_6: &[u8] = include_bytes!("../tests/stored/point-1-of-0.6.0");
+const LOSS: &[u8] = include_bytes!("../tests/stored/loss-1");
 const PACK: &[u8] = include_bytes!("../tests/stored/pack-1");
 
 /// A batch of two records.
@@ -59,7 +62,7 @@ fn sample() -> (BackupPoint, Bytes) {
         missed: 4,
         has_whole_transactions: true,
         has_all_settings: false,
-        keep_ms: None,
+        ..PointHead::default()
     };
     let setting = ConfigRecord {
         resource_type: 2,
@@ -245,7 +248,55 @@ fn a_sweep_keeps_the_packs_of_new_topics_and_all_other_objects() {
             "{name}"
         );
     }
-    assert!(!expiry::is_expired(&oldest.head, &oldest.head, -1));
+    let check = expiry::ExpiryCheck { now_ms, keep_ms: -1, is_shortened: true };
+    assert!(!check.is_expired(&oldest.head, &oldest.head));
+}
+
+/// The hours of the restore points that a retention of a day leaves, if one is made at each of these hours.
+fn hours_left(hours: impl Iterator<Item = i64>) -> Vec<i64> {
+    let mut heads = Vec::<PointHead>::new();
+    for (number, hour) in (1..).zip(hours) {
+        let mut head = PointHead { number, time_ms: hour * 3_600_000, ..PointHead::default() };
+        if let Some(previous) = heads.last() {
+            expiry::count_time(&mut head, previous, DAY_MS);
+        }
+        let check =
+            expiry::ExpiryCheck { now_ms: head.time_ms, keep_ms: DAY_MS, is_shortened: false };
+        heads.retain(|one| !check.is_expired(one, &head));
+        heads.push(head);
+    }
+    heads.iter().map(|head| head.time_ms / 3_600_000).collect()
+}
+
+#[test]
+fn neither_an_outage_nor_a_wrong_clock_costs_the_recent_points() {
+    assert_eq!(hours_left(0..=48), Vec::from_iter(24..=48));
+    assert_eq!(hours_left((0..=48).chain([500])), Vec::from_iter((27..=48).chain([500])));
+    for wrong in [9_000, -9_000] {
+        let hours = |first, last| (first..=48).chain([wrong]).chain(50..=last);
+        assert_eq!(hours_left(hours(0, 50)), Vec::from_iter(hours(27, 50)));
+        assert_eq!(hours_left(hours(0, 80)), Vec::from_iter(56..=80));
+    }
+    assert_eq!(hours_left((0..=5).map(|week| week * 168)), [840], "a steady schedule counts");
+    assert_eq!(hours_left((0..=9).flat_map(|day| [day * 24; 2])), [192, 192, 216, 216]);
+}
+
+#[test]
+fn the_fields_and_the_pins_that_release_0_6_adds_stay_readable() {
+    let head = PointHead { keep_ms: Some(5), uncounted_ms: 6, interval_ms: 7, ..sample().0.head };
+    let point = BackupPoint { head, ..sample().0 };
+    assert_eq!(BackupPoint::decode(&POINT_OF_0_6.into()), Ok(point.clone()));
+    assert_eq!(BackupPoint::decode(&point.encode().unwrap()), Ok(point));
+    let loss = RecordLoss { point: 9, topics: vec![("t".into(), ID)] };
+    assert_eq!(loss.encode(), LOSS);
+    assert_eq!(RecordLoss::decode(9, LOSS.into()), loss);
+    let other = Some(Uuid::from_u128(8));
+    assert!(loss.affects(10, Some(ID)) && !loss.affects(9, None) && !loss.affects(10, other));
+    assert!(RecordLoss::decode(9, LOSS[1..].into()).affects(10, other));
+    let pins = ["pins/000000000009.loss", "pins/000000000009.restore-00000000000000ff"];
+    let pins = pins.map(|name| PointPin::parse(name).unwrap());
+    assert_eq!(pins.map(|pin| pin.kept_point(0)), [Some(9), Some(9)]);
+    assert_eq!(pins.map(|pin| pin.kept_point(DAY_MS)), [Some(9), None]);
 }
 
 #[test]

@@ -35,6 +35,8 @@ pub(crate) struct PackCopier<E: Env> {
     pub(crate) hole: Option<String>,
     /// The topics whose full copy was restarted while the current restore point was being made.
     pub(crate) restarted: BTreeSet<Uuid>,
+    /// Whether an unfinished full copy in the store replaces a topic's chain.
+    pub(crate) resumes_full_copies: bool,
 }
 
 pub(crate) struct TopicCopy {
@@ -46,8 +48,8 @@ pub(crate) struct TopicCopy {
     pub(crate) compared: BTreeMap<usize, i32>,
     pub(crate) is_compacted: bool,
     pub(crate) inherited: Vec<InheritedSetting>,
-    /// From this time on, an offset that is missing among the new records forces a new full copy, because it may have been a
-    /// tombstone for a key that is in the backup. `None` if missing offsets do no harm.
+    /// From this time on, an offset that is missing among the new records forces a new full copy, unless the leader rules out that
+    /// it was a tombstone for a key in the backup. `None` if missing offsets do no harm.
     pub(crate) tombstones_until_ms: Option<i64>,
     /// If a killed backup process began this chain of packs: the time at which it began. Cleared once a restore point has the
     /// chain.
@@ -114,6 +116,7 @@ impl<E: Env> PackCopier<E> {
             uploads,
             hole: None,
             restarted: BTreeSet::new(),
+            resumes_full_copies: true,
         }
     }
 
@@ -131,7 +134,11 @@ impl<E: Env> PackCopier<E> {
                 let reads =
                     Vec::from_iter(numbers.iter().map(|number| self.vault.index(*id, *number)));
                 for (number, index) in numbers.iter().zip(join_all(reads).await) {
+                    let keeps_chain = !self.resumes_full_copies && topic.chain.tip.is_some();
                     match index {
+                        Ok(index) if keeps_chain && index.follows.is_none() => {
+                            topic.chain.adopt(*number, None);
+                        }
                         Err(BackupError::Damaged(_)) => topic.chain.adopt(*number, None),
                         index => topic.chain.adopt(*number, Some(&index?)),
                     }
@@ -179,7 +186,7 @@ impl<E: Env> PackCopier<E> {
                         continue;
                     }
                     let goal = goals[&place.key()];
-                    match self.take(&place, answer, (goal, kind)) {
+                    match self.take(&place, answer, (goal, kind)).await {
                         Ok(TakenAnswer::Restart(reason)) => {
                             let topic = self
                                 .topics
@@ -224,7 +231,7 @@ impl<E: Env> PackCopier<E> {
         topic.chain.partitions[place.index].fetch_offset(compares)
     }
 
-    fn take(
+    async fn take(
         &mut self,
         place: &SourcePlace,
         answer: Result<PartitionData>,
@@ -252,9 +259,15 @@ impl<E: Env> PackCopier<E> {
             return Ok(if has_compared { TakenAnswer::Progress } else { TakenAnswer::Nothing });
         };
         if fresh.has_holes && topic.tombstones_until_ms.is_some_and(|until_ms| now_ms >= until_ms) {
-            let reason =
-                format!("the cleaner may have removed tombstones of {place} since the last point");
-            return Ok(TakenAnswer::Restart(reason));
+            // Ask after the fetch, so that the answer covers all that the cleaner had removed by then. In a new leader epoch the log
+            // may have been truncated too, and compaction would hide that.
+            let is_harmless = partition.leader_epoch == epoch
+                && source::has_all_tombstones(&self.client, place, partition.end).await?;
+            if !is_harmless {
+                return Ok(TakenAnswer::Restart(format!(
+                    "the cleaner may have removed tombstones of {place} since the last point"
+                )));
+            }
         }
         if fresh.has_holes && !topic.is_compacted && self.hole.is_none() {
             self.hole = Some(format!(

@@ -33,6 +33,7 @@ use crate::error::{BackupError, BackupResult};
 use crate::progress::BackupProgress;
 use crate::reader::{ChainPiece, ChainReader, PackAccess};
 use crate::vault::{BackupVault, PointChoice};
+use crate::{lost_records, pins};
 
 /// The nodes of the restored cluster.
 #[derive(Debug, Clone)]
@@ -62,6 +63,7 @@ pub struct RestoredCluster {
 }
 
 struct DirectoryRestore<'a, E: Env> {
+    point: u64,
     vault: &'a BackupVault<E>,
     nodes: &'a RestoreNodes,
     progress: &'a BackupProgress,
@@ -85,7 +87,6 @@ pub async fn restore_directories<E: Env>(
     nodes: &RestoreNodes,
     progress: &BackupProgress,
 ) -> BackupResult<RestoredCluster> {
-    let env = &vault.env;
     let disk = vault.env.disk();
     let Some((_, first)) = nodes.directories.first().filter(|_| !nodes.brokers.is_empty()) else {
         return Err(BackupError::Refused("a restore needs a broker and a directory".to_owned()));
@@ -93,7 +94,7 @@ pub async fn restore_directories<E: Env>(
     let begun = identity_text(disk, first)?
         .lines()
         .find_map(|line| line.strip_prefix("point=")?.parse().ok());
-    let mut point = vault.choose(begun.map_or(choice, PointChoice::Number)).await?;
+    let point = vault.choose(begun.map_or(choice, PointChoice::Number)).await?;
     if begun.is_some_and(|begun| !choice.agrees_with(begun)) {
         let text = format!(
             "{} has an unfinished restore of point {}; empty it first",
@@ -102,10 +103,31 @@ pub async fn restore_directories<E: Env>(
         );
         return Err(BackupError::Refused(text));
     }
+    let number = point.head.number;
+    let choice = begun.map_or(choice, PointChoice::Number);
+    let losses = lost_records::check_restore(vault, choice, number, None).await?;
+    let stand = read_stand(disk, first, begun.is_some())?;
+    let restoring = Box::pin(restore_point(vault, point, nodes, stand, progress));
+    let target = format!("{:?}", nodes.directories);
+    let mut restored = pins::while_pinned(vault, number, &target, restoring).await?;
+    restored.differences.extend(losses);
+    Ok(restored)
+}
+
+async fn restore_point<E: Env>(
+    vault: &BackupVault<E>,
+    mut point: BackupPoint,
+    nodes: &RestoreNodes,
+    stand: RestoreStand,
+    progress: &BackupProgress,
+) -> BackupResult<RestoredCluster> {
+    let env = &vault.env;
+    let disk = env.disk();
+    let (_, first) = &nodes.directories[0];
     let tiering = tiering(&mut point, nodes.without_tier);
     let layout = RestoredLayout::new(&point, &nodes.brokers);
-    let stand = read_stand(disk, first, begun.is_some())?;
     let mut restore = DirectoryRestore {
+        point: point.head.number,
         vault,
         nodes,
         progress,
@@ -279,7 +301,12 @@ impl<E: Env> DirectoryRestore<'_, E> {
             )?;
         }
         self.stand.plans.resize_with(chain.partitions.len(), SegmentPlan::default);
-        let access = PackAccess { vault, progress, skips_damage: self.nodes.skips_damage };
+        let access = PackAccess {
+            vault,
+            progress,
+            point: self.point,
+            skips_damage: self.nodes.skips_damage,
+        };
         let mut reader = ChainReader::new(&access, chain);
         reader.skip(self.stand.packs, self.stand.plans.iter().map(SegmentPlan::next_offset));
         while folders.iter().any(|here| !here.is_empty())

@@ -24,9 +24,17 @@ pub enum BackupError {
     Refused(String),
 }
 
+/// The verb with which [`BackupError::Store`] names a write.
+pub(crate) const WRITE: &str = "write";
+
 pub(crate) type BackupResult<T = ()> = Result<T, BackupError>;
 
 impl BackupError {
+    /// Whether the store has not taken an object. Stores have no common error for being full, so any such failure may mean that.
+    pub(crate) fn is_failed_write(&self) -> bool {
+        matches!(self, BackupError::Store(doing, _) if doing.starts_with(WRITE))
+    }
+
     pub fn store_fault(&self) -> Option<StoreFault> {
         match self {
             BackupError::Store(_, error) => Some(error.fault),

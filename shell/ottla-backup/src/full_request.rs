@@ -41,7 +41,7 @@ pub(crate) async fn request<E: Env>(writer: &BackupWriter<E>) -> BackupResult<Op
         for number in vault.points_after(seen).await? {
             seen = number;
             if let Some(point) =
-                vault.point(number).await?.filter(|point| point.is_full_since(&earlier))
+                vault.intact_point(number).await?.filter(|point| point.is_full_since(&earlier))
             {
                 return Ok(Some(point.head));
             }
@@ -51,11 +51,12 @@ pub(crate) async fn request<E: Env>(writer: &BackupWriter<E>) -> BackupResult<Op
             if !status.has_writer {
                 return Ok(None);
             }
-            // The first failure may be that of an attempt from before the request.
-            if status.failures >= first.failures + 2 {
+            // Unless the writer says otherwise, the first failure may be that of an attempt from before the request.
+            let own = status.fault.strip_prefix(FULL_POINT_FAILED);
+            if status.failures >= first.failures + if own.is_some() { 1 } else { 2 } {
                 return Err(BackupError::Refused(format!(
-                    "the regular writer cannot make the full point: {}",
-                    status.fault
+                    "the regular writer {FULL_POINT_FAILED}{}",
+                    own.unwrap_or(&status.fault)
                 )));
             }
             if status.copied_bytes != last.copied_bytes {
@@ -89,6 +90,8 @@ async fn ask<E: Env>(writer: &BackupWriter<E>, call: &BackupCall) -> Option<Back
     None
 }
 
+/// The start of the fault that a scheduled writer reports for a full restore point.
+pub(crate) const FULL_POINT_FAILED: &str = "cannot make the full point: ";
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// A scheduled writer sends several status reports within this time, so by then it has learned of the request.
 const REQUEST_KNOWN_AFTER: Duration = Duration::from_secs(30);

@@ -22,6 +22,8 @@ use crate::vault::{BackupVault, PackDownload, READS_AT_ONCE};
 pub(crate) struct PackAccess<'a, E: Env> {
     pub(crate) vault: &'a BackupVault<E>,
     pub(crate) progress: &'a BackupProgress,
+    /// The number of the restore point.
+    pub(crate) point: u64,
     /// A damaged pack (backup object) loses only its own records, and does not end the restore.
     pub(crate) skips_damage: bool,
 }
@@ -91,6 +93,12 @@ impl<'a, E: Env> ChainReader<'a, E> {
         let (index, chunks) = match checked {
             Ok(pack) => pack,
             Err(BackupError::Damaged(reason)) => {
+                let point = self.access.point;
+                if self.access.vault.head(point).await?.is_none() {
+                    return Err(BackupError::NotFound(format!(
+                        "point {point} has expired during the restore; remove what was restored, and begin again with a later point"
+                    )));
+                }
                 self.print = None;
                 self.doubtful.fill(true);
                 self.damage.get_or_insert(reason);

@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::error::{BackupError, BackupResult};
+use crate::lost_records::loss_advice;
+use crate::pins::record_losses;
 use crate::progress::BackupProgress;
 use crate::writer::{BackupWriter, CreatedPoint};
 use crate::{full_request, source};
@@ -63,6 +65,9 @@ impl<E: Env> BackupSchedule<E> {
                 head.missed
             )
         });
+        let losses = record_losses(&self.writer.vault).await?;
+        let fault =
+            losses.last().filter(|loss| loss.point + 1 == head.number).map(loss_advice).or(fault);
         Ok(Some(CreatedPoint { head, pause: Duration::ZERO, fault }))
     }
 
@@ -146,13 +151,22 @@ async fn make_points<E: Env>(
     }
     let mut statuses = reporter.status.subscribe();
     let mut last_full_point = 0;
+    // After a full restore point has failed, the usual ones go on. Its fault is reported, and requests are ignored, until this time.
+    let mut full_failed_until = env.now();
+    let mut full_fault = None;
     loop {
         let is_requested =
             |status: &BackupStatus| status.full_after.is_some_and(|after| after >= last_full_point);
         let was_full = writer.options.is_full;
+        let requested = async {
+            if full_fault.is_some() {
+                env.sleep_until(full_failed_until).await;
+            }
+            drop(statuses.wait_for(is_requested).await);
+        };
         tokio::select! {
             biased;
-            () = async { drop(statuses.wait_for(is_requested).await) }, if !was_full => writer.set_full(true),
+            () = requested, if !was_full => writer.set_full(true),
             () = env.sleep_until(due) => {}
         }
         due = env.now() + every;
@@ -173,10 +187,18 @@ async fn make_points<E: Env>(
             Err(error) => {
                 due = env.now() + every.min(RETRY_AFTER);
                 reporter.state.lock().0.failures += 1;
+                if is_full {
+                    writer.set_full(false);
+                    full_failed_until = env.now() + FULL_REQUEST_GONE_AFTER;
+                    full_fault = Some(format!("{}{error}", full_request::FULL_POINT_FAILED));
+                }
                 Some(error.to_string())
             }
         };
-        let fault = Str::from(fault.unwrap_or_default());
+        if env.now() >= full_failed_until {
+            full_fault = None;
+        }
+        let fault = Str::from(full_fault.clone().or(fault).unwrap_or_default());
         let former = std::mem::replace(&mut reporter.state.lock().0.fault, fault.clone());
         if !fault.is_empty() && fault != former {
             tracing::error!("the backup to {} has failed: {fault}", writer.vault.url());
@@ -244,4 +266,6 @@ fn age(env: &impl Env, time_ms: i64) -> Duration {
 const REPORT_LANE: Lane = Lane(4);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 const REPORT_MAX: Duration = Duration::from_secs(2);
+/// By then the command has seen the failure, and the broker has forgotten its request.
+const FULL_REQUEST_GONE_AFTER: Duration = Duration::from_secs(25);
 const RETRY_AFTER: Duration = Duration::from_secs(30);

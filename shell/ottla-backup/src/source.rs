@@ -15,8 +15,12 @@ use ottla_env::Env;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use ottla_protocol::messages::{
     DescribeClusterRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
+    OffsetForLeaderEpochRequest,
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
@@ -246,6 +250,43 @@ pub(crate) async fn call<E: Env>(
     let doing = || "back the cluster up, which needs CLUSTER_ACTION on it".to_owned();
     Error::check(response.error_code, doing, None)?;
     Ok(BackupCall::answer_among(&response.unknown_tagged_fields))
+}
+
+/// The offset at which the leader's log goes on with a later leader epoch than this one. `None` if the leader cannot tell.
+pub(crate) async fn epoch_end<E: Env>(
+    client: &Client<E>,
+    place: &SourcePlace,
+    leader_epoch: i32,
+) -> Result<Option<i64>> {
+    let partitions = vec![OffsetForLeaderPartition {
+        partition: place.index as i32,
+        current_leader_epoch: place.leader_epoch,
+        leader_epoch,
+        ..Default::default()
+    }];
+    let topics =
+        vec![OffsetForLeaderTopic { topic: place.topic.clone(), partitions, ..Default::default() }];
+    let request = OffsetForLeaderEpochRequest { replica_id: -1, topics, ..Default::default() };
+    let response = client
+        .call(Target::Broker(place.leader), Lane::default(), &request, Duration::ZERO)
+        .await?;
+    let answer = response.topics.first().and_then(|topic| topic.partitions.first());
+    place.check(answer.map(|one| one.error_code))?;
+    Ok(answer.map(|one| one.end_offset).filter(|end| *end >= 0))
+}
+
+/// Whether the leader confirms that its cleaner has removed no tombstone and no transaction marker from `offset` on. Apache Kafka and
+/// Ottla before 0.6.0 never do.
+pub(crate) async fn has_all_tombstones<E: Env>(
+    client: &Client<E>,
+    place: &SourcePlace,
+    offset: i64,
+) -> Result<bool> {
+    let question =
+        BackupCall::PurgedEnd { topic_id: place.topic_id, partition: place.index as i32 };
+    let answer =
+        call(client, (place.leader, Lane::default()), &question).await?.unwrap_or_default();
+    Ok(answer.first_chunk().is_some_and(|end| i64::from_be_bytes(*end) <= offset))
 }
 
 /// The error for a leader that has records and sends none.

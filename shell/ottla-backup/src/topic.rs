@@ -19,10 +19,10 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::committed_reader::OutcomeReader;
 use crate::error::{BackupError, BackupResult};
-use crate::namesakes;
 use crate::progress::BackupProgress;
 use crate::reader::PackAccess;
 use crate::vault::{BackupVault, PointChoice};
+use crate::{lost_records, namesakes, pins};
 
 mod groups;
 mod mark;
@@ -63,8 +63,9 @@ pub struct RestoredTopic {
     pub partitions: usize,
     pub replicas: usize,
     pub is_tiered: bool,
-    /// The `retention.ms` to set on the topic later. The restored topic has -1, so that old records are not deleted at once.
-    pub retention_ms: Option<Str>,
+    /// The limits of retention that are -1 on the restored topic, so that old records are not deleted at once. Each has the value to
+    /// set later, or `None` if the topic should inherit it.
+    pub paused: Vec<(&'static str, Option<String>)>,
     /// The other topics of this name in the backup.
     pub namesakes: Vec<StoredTopic>,
     /// Says how the topic is unlike its original, although it is complete.
@@ -91,7 +92,6 @@ pub async fn restore_topic<E: Env>(
         )));
     }
     let admin = Admin::new(client.clone());
-    let access = PackAccess { vault, progress, skips_damage: wanted.skips_damage };
     let mut restored = RestoredTopic::default();
     let (point, unfinished) = match find_unfinished(vault, &admin, wanted).await? {
         Some((point, topic)) => (point, Some(topic)),
@@ -102,6 +102,26 @@ pub async fn restore_topic<E: Env>(
             (point, None)
         }
     };
+    let number = point.head.number;
+    let choice = if unfinished.is_some() { PointChoice::Number(number) } else { wanted.choice };
+    let topic_id = point.topic(&wanted.topic).map(|chain| chain.id);
+    restored.differences = lost_records::check_restore(vault, choice, number, topic_id).await?;
+    let access = PackAccess { vault, progress, point: number, skips_damage: wanted.skips_damage };
+    let restoring = Box::pin(restore_from(access, client, wanted, point, unfinished, restored));
+    let target = format!("{:?} {}", client.options().bootstrap, wanted.name);
+    pins::while_pinned(vault, number, &target, restoring).await
+}
+
+/// Creates the topic, or continues the `unfinished` one, and adds the results to `restored`.
+async fn restore_from<E: Env>(
+    access: PackAccess<'_, E>,
+    client: &Client<E>,
+    wanted: &RestoreTopic,
+    point: BackupPoint,
+    unfinished: Option<Topic>,
+    mut restored: RestoredTopic,
+) -> BackupResult<RestoredTopic> {
+    let admin = Admin::new(client.clone());
     let chain = point.topic(&wanted.topic).expect("the point was chosen for this topic");
     let groups = match wanted.with_groups {
         true => StoredGroups::read(&access, (&point, chain), &mut restored.losses).await?,
@@ -128,7 +148,7 @@ pub async fn restore_topic<E: Env>(
     if unfinished.is_some() && notes.is_none() {
         // A restore that release 0.4.0 began used another producer id, so its requests in flight would not be rejected as
         // duplicates. Wait for them.
-        vault.env.sleep(SETTLE).await;
+        client.env().sleep(SETTLE).await;
     }
     let topic = match unfinished {
         Some(topic) => topic,

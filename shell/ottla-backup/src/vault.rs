@@ -19,7 +19,7 @@ use ottla_env::store::{
 use ottla_protocol::Uuid;
 use tokio::sync::oneshot;
 
-use crate::error::{BackupError, BackupResult};
+use crate::error::{BackupError, BackupResult, WRITE};
 
 #[derive(Clone)]
 pub struct BackupVault<E: Env> {
@@ -83,7 +83,12 @@ impl<E: Env> BackupVault<E> {
             PointChoice::Number(chosen) => numbers.retain(|number| *number == chosen),
         }
         let point = match numbers.last() {
-            Some(number) => self.point(*number).await?,
+            Some(number) => self.point(*number).await.map_err(|error| match error {
+                BackupError::Damaged(text) => BackupError::Damaged(format!(
+                    "{text}; choose another point with --point, see `ottla backup list`"
+                )),
+                error => error,
+            })?,
             None => None,
         };
         point.ok_or_else(|| {
@@ -100,12 +105,24 @@ impl<E: Env> BackupVault<E> {
         let mut high = numbers.len();
         while low < high {
             let middle = low.midpoint(high);
-            match self.head(numbers[middle]).await? {
-                Some(head) if head.time_ms > time_ms => high = middle,
+            match self.time_up_to(&numbers[low..=middle]).await? {
+                Some(found_ms) if found_ms > time_ms => high = middle,
                 _ => low = middle + 1,
             }
         }
         Ok(low)
+    }
+
+    /// The time of the last of these restore points that has a readable head. So a damaged restore point fails a search by time only
+    /// if it may be the one that is wanted.
+    async fn time_up_to(&self, numbers: &[u64]) -> BackupResult<Option<i64>> {
+        for number in numbers.iter().rev() {
+            match self.head(*number).await {
+                Err(BackupError::Damaged(_)) => {}
+                head => return Ok(head?.map(|head| head.time_ms)),
+            }
+        }
+        Ok(None)
     }
 
     /// Lists the numbers of all restore points. Fails if there is none.
@@ -159,7 +176,11 @@ impl<E: Env> BackupVault<E> {
     /// Reads the head of a restore point. Returns `None` if the restore point has been deleted.
     pub(crate) async fn head(&self, number: u64) -> BackupResult<Option<PointHead>> {
         let name = names::point(number);
-        let bytes = self.get(&name, ObjectPart::Span(0..HEAD_BYTES_MAX), 0).await?;
+        let bytes = match self.get(&name, ObjectPart::Span(0..HEAD_BYTES_MAX), 0).await {
+            // A store refuses to read a range of an empty object, which is damaged like any other that was cut off.
+            Err(_) => self.get(&name, ObjectPart::Whole, POINT_BYTES_USUAL).await?,
+            Ok(bytes) => bytes,
+        };
         bytes
             .map(|bytes| PointHead::decode(&bytes).map_err(|why| self.damaged(&name, &why)))
             .transpose()
@@ -169,9 +190,22 @@ impl<E: Env> BackupVault<E> {
     pub(crate) async fn point(&self, number: u64) -> BackupResult<Option<BackupPoint>> {
         let name = names::point(number);
         let bytes = self.get(&name, ObjectPart::Whole, POINT_BYTES_USUAL).await?;
+        if bytes.as_ref().is_some_and(BackupPoint::is_of_later_release) {
+            let text =
+                format!("{}/{name} has a later format; use a newer release of Ottla", self.url());
+            return Err(BackupError::Refused(text));
+        }
         bytes
             .map(|bytes| BackupPoint::decode(&bytes).map_err(|why| self.damaged(&name, &why)))
             .transpose()
+    }
+
+    /// Reads a restore point. Returns `None` if it has been deleted, or is damaged.
+    pub(crate) async fn intact_point(&self, number: u64) -> BackupResult<Option<BackupPoint>> {
+        match self.point(number).await {
+            Err(BackupError::Damaged(_)) => Ok(None),
+            point => point,
+        }
     }
 
     /// Reads the footer of a pack.
@@ -224,7 +258,7 @@ impl<E: Env> BackupVault<E> {
     pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> BackupResult {
         for _ in 0..TRIES {
             let create = || self.store.create(name, bytes.clone());
-            match self.with_retries(("write", name), bytes.len(), create).await {
+            match self.with_retries((WRITE, name), bytes.len(), create).await {
                 Err(error) if error.store_fault() == Some(StoreFault::Exists) => {}
                 outcome => return outcome,
             }
@@ -236,6 +270,10 @@ impl<E: Env> BackupVault<E> {
             }
         }
         Err(BackupError::Overtaken)
+    }
+
+    pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> BackupResult {
+        self.with_retries((WRITE, name), bytes.len(), || self.store.put(name, bytes.clone())).await
     }
 
     pub(crate) async fn delete(&self, names: &[String]) -> BackupResult {
@@ -250,7 +288,12 @@ impl<E: Env> BackupVault<E> {
         self.get(name, part, bytes).await?.ok_or_else(missing)
     }
 
-    async fn get(&self, name: &str, part: ObjectPart, bytes: usize) -> BackupResult<Option<Bytes>> {
+    pub(crate) async fn get(
+        &self,
+        name: &str,
+        part: ObjectPart,
+        bytes: usize,
+    ) -> BackupResult<Option<Bytes>> {
         match self.with_retries(("read", name), bytes, || self.store.get(name, part.clone())).await
         {
             Err(error) if error.store_fault() == Some(StoreFault::Missing) => Ok(None),

@@ -10,8 +10,9 @@
 use std::time::Duration;
 
 use ottla_archive::chain::TopicChain;
-use ottla_archive::expiry::RetentionWish;
+use ottla_archive::expiry::{self, ExpiryCheck, RetentionWish};
 use ottla_archive::names::{self, TRANSACTIONS_TOPIC};
+use ottla_archive::pins::{PointPin, RecordLoss};
 use ottla_archive::point::{BackupPoint, PointHead, StoreLoss};
 use ottla_client::Client;
 use ottla_client::backup_call::BACKUP_LOSS_SHOWN_FOR;
@@ -22,10 +23,16 @@ use ottla_protocol::ErrorCode;
 use crate::copier::{CopyGoal, PackCopier, TopicCopy};
 use crate::cut::{self, CutFinder, PointCut};
 use crate::error::{BackupError, BackupResult};
+use crate::lost_records::{self, loss_advice};
+use crate::pins::record_losses;
 use crate::progress::BackupProgress;
+use crate::review::review;
 use crate::source::{self, EARLIEST, LATEST, SourceLayout, SourcePlace};
+use crate::totals::{missed_text, totals};
 use crate::vault::BackupVault;
 use crate::{describe, merge, missing_packs, retire, succession};
+
+mod failures;
 
 #[derive(Debug, Clone)]
 pub struct BackupOptions {
@@ -50,6 +57,8 @@ pub struct BackupWriter<E: Env> {
     highest_number: u64,
     /// A message that the store has lost objects. It is kept until a restore point has reported it.
     loss: Option<String>,
+    /// False from a full copy that the cluster could not serve until the next restore point.
+    resumes_full_copies: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -72,6 +81,10 @@ struct WriterSession<E: Env> {
     points_until_pack_check: u32,
     /// Says that the store has lost or damaged packs.
     loss: Option<String>,
+    /// The losses of records in the cluster that nobody has accepted yet.
+    record_losses: Vec<RecordLoss>,
+    /// The restore point that is being made has been sent to the store, and may arrive there even if the write has failed.
+    is_point_sent: bool,
 }
 
 impl Default for BackupOptions {
@@ -94,6 +107,7 @@ impl<E: Env> BackupWriter<E> {
             progress: BackupProgress::default(),
             session: None,
             highest_number: 0,
+            resumes_full_copies: true,
             loss: None,
         }
     }
@@ -121,9 +135,11 @@ impl<E: Env> BackupWriter<E> {
         }
     }
 
-    /// What the store has lost recently, according to the newest restore point.
+    /// What the cluster has lost, or else what the store has lost recently.
     pub(crate) fn recent_loss(&self) -> Option<String> {
-        Some(self.loss_in(self.session.as_ref()?.newest.as_ref())?.text.to_string())
+        let session = self.session.as_ref()?;
+        let of_store = self.loss_in(session.newest.as_ref()).map(|loss| loss.text.to_string());
+        session.record_losses.first().map(loss_advice).or(of_store)
     }
 
     fn loss_in(&self, point: Option<&BackupPoint>) -> Option<StoreLoss> {
@@ -145,7 +161,7 @@ impl<E: Env> BackupWriter<E> {
     /// # Errors
     /// If no restore point was added. The next call goes on with the packs that the store has.
     pub async fn create(&mut self) -> BackupResult<CreatedPoint> {
-        let mut overtaken = 0;
+        let mut attempts = 0;
         loop {
             let mut session = self.session().await?;
             match self.add_point(&mut session).await {
@@ -155,14 +171,14 @@ impl<E: Env> BackupWriter<E> {
                     self.highest_number = created.head.number;
                     self.session = Some(session);
                     self.options.is_full = false;
+                    self.resumes_full_copies = true;
                     return Ok(created);
                 }
                 Err(error) => {
                     self.loss = self.loss.take().or(session.loss.take());
                     let _the_first_error_counts = session.copier.settle().await;
-                    // The write of a killed process, or one that timed out, may arrive late.
-                    overtaken += 1;
-                    if error != BackupError::Overtaken || overtaken == OVERTAKEN_MAX {
+                    attempts += 1;
+                    if !self.prepare_retry(&session, &error).await || attempts == ATTEMPTS_MAX {
                         return Err(error);
                     }
                 }
@@ -182,6 +198,12 @@ impl<E: Env> BackupWriter<E> {
             self.loss = Some(LOST_POINTS.to_owned());
         }
         let newest = self.newest_of(&numbers).await?;
+        if newest.as_ref().map_or(0, |point| point.head.number) != last_number {
+            tracing::warn!(
+                "point {last_number} of {} is damaged, so the backup goes on without it; see `ottla backup verify`",
+                self.vault.url()
+            );
+        }
         let cluster = self.client.metadata(Some(&[])).await?;
         succession::check_cluster(self.vault.url(), newest.as_ref(), &cluster, &[])?;
         match cut::hold(&self.client, &SourceLayout { cluster, places: Vec::new() }, Duration::ZERO)
@@ -201,6 +223,8 @@ impl<E: Env> BackupWriter<E> {
             }
             copier.topics.insert(chain.id, TopicCopy::new(chain));
         }
+        copier.resumes_full_copies = self.resumes_full_copies;
+        let record_losses = record_losses(&self.vault).await?;
         let finder = CutFinder::after(newest.as_ref());
         Ok(WriterSession {
             newest,
@@ -208,6 +232,8 @@ impl<E: Env> BackupWriter<E> {
             copier,
             finder,
             points_until_pack_check: 0,
+            record_losses,
+            is_point_sent: false,
             loss: None,
         })
     }
@@ -219,30 +245,35 @@ impl<E: Env> BackupWriter<E> {
         Ok(found.into_iter().eq(first.max(1)..=last))
     }
 
-    /// Reads the newest restore point. Only a full backup may skip one that seems damaged, because a later release may have written
-    /// it.
+    /// Reads the newest restore point that is not damaged.
     pub(crate) async fn newest_of(&self, numbers: &[u64]) -> BackupResult<Option<BackupPoint>> {
         for number in numbers.iter().rev() {
             match self.vault.point(*number).await {
-                Err(BackupError::Damaged(_)) if self.options.is_full => {}
-                Err(BackupError::Damaged(text)) => {
-                    return Err(BackupError::Damaged(format!(
-                        "{text}; `ottla backup create --full` goes on without it"
-                    )));
-                }
+                Err(BackupError::Damaged(_)) => {}
                 point => return point?.ok_or(BackupError::Overtaken).map(Some),
             }
         }
         Ok(None)
     }
 
+    async fn expiry_check(&self, newest: Option<&BackupPoint>) -> BackupResult<ExpiryCheck> {
+        let keep_ms = succession::retention_ms(&self.vault, newest, self.options.keep).await?;
+        let is_shortened = newest.and_then(|point| point.head.keep_ms) > Some(keep_ms);
+        Ok(ExpiryCheck { now_ms: self.vault.env.wall_ms(), keep_ms, is_shortened })
+    }
+
     async fn add_point(&self, session: &mut WriterSession<E>) -> BackupResult<CreatedPoint> {
+        session.is_point_sent = false;
         self.replace_lost_packs(session).await?;
-        let keep_ms =
-            succession::retention_ms(&self.vault, session.newest.as_ref(), self.options.keep)
-                .await?;
+        if !session.record_losses.is_empty() {
+            session.record_losses = record_losses(&self.vault).await?;
+        }
+        let check = self.expiry_check(session.newest.as_ref()).await?;
         let (mut point, pause) = self.take_point_with_retries(session).await?;
-        point.head.keep_ms = Some(keep_ms);
+        point.head.keep_ms = Some(check.keep_ms);
+        if let Some(previous) = &session.newest {
+            expiry::count_time(&mut point.head, &previous.head, check.keep_ms);
+        }
         point.note_deleted(session.newest.as_ref());
         point.loss = match self.loss.as_ref().or(session.loss.as_ref()) {
             Some(text) => Some(StoreLoss { time_ms: point.head.time_ms, text: text.into() }),
@@ -251,6 +282,7 @@ impl<E: Env> BackupWriter<E> {
         };
         let name = names::point(point.head.number);
         let bytes = point.encode().map_err(|why| self.vault.damaged(&name, &why))?;
+        session.is_point_sent = true;
         self.vault.create(&name, bytes).await?;
         // The write may have succeeded only because another writer's restore point with this number has already expired.
         if !self.has_last_points(session.last_number, point.head.number).await? {
@@ -259,8 +291,12 @@ impl<E: Env> BackupWriter<E> {
         }
         let missed =
             session.newest.as_ref().map(|earlier| point.missed_since(earlier)).unwrap_or_default();
-        let expired = retire::expire(&self.vault, &point, keep_ms).await;
-        let lack = missed_text(&missed).or(session.copier.hole.take());
+        let check = ExpiryCheck { now_ms: point.head.time_ms, ..check };
+        let expired = retire::expire(&self.vault, &point, check, false).await;
+        let previous = session.newest.as_ref().map(|earlier| earlier.head.number);
+        let new_loss = session.record_losses.last().filter(|loss| Some(loss.point) == previous);
+        let lack =
+            new_loss.map(loss_advice).or(missed_text(&missed)).or(session.copier.hole.take());
         let fault = lack.or(expired.err().map(|error| error.to_string()));
         let head = point.head.clone();
         session.copier.topics.retain(|id, _| point.topic_by_id(*id).is_some());
@@ -372,6 +408,14 @@ impl<E: Env> BackupWriter<E> {
         session.copier.flush().await?;
         merge::merge_small_packs(&self.vault, &mut session.copier, &mut session.loss).await?;
         let topics = self.finish_chains(session, &layout, &cut).await?;
+        // The pin is written first, so that no restore point lacks records without it.
+        if let Some(earlier) = &session.newest
+            && let Some(loss) =
+                lost_records::find(&self.client, &session.copier, &places, earlier).await?
+        {
+            self.vault.put(&PointPin::Loss(loss.point).name(), loss.encode()).await?;
+            session.record_losses.push(loss);
+        }
         let mut point = BackupPoint { topics, settings, directories, ..BackupPoint::default() };
         point.incarnations = processes.all.iter().map(|one| one.incarnation_id).collect();
         point.metadata_offset = processes.next_offset;
@@ -492,68 +536,9 @@ impl<E: Env> BackupWriter<E> {
     }
 }
 
-/// Decides whether a topic's chain of packs continues, and from when on missing offsets among its new records force a full copy.
-///
-/// The log cleaner may remove a key and its tombstone between two restore points. The backup still has the key, and a restore would
-/// bring it back. `delete.retention.ms` does not rule that out, because it may have been lower for a while. So any missing offset
-/// after the last restore point starts a new full copy.
-///
-/// That setting is trusted only when resuming the full copy of a killed backup process. Such a copy keeps meeting offsets that
-/// earlier compactions have removed, and could never finish otherwise.
-fn review(
-    topic: &mut TopicCopy,
-    settings: &DescribedSettings,
-    newest: Option<&BackupPoint>,
-    now_ms: i64,
-) {
-    topic.is_compacted = settings.has_policy("compact");
-    if topic.chain.is_outworn(topic.is_compacted, now_ms) {
-        topic.begin_anew(now_ms, "the topic has removed much of what the backup holds");
-    }
-    topic.inherited = describe::inherited(settings);
-    let earlier = newest.and_then(|point| point.topic_by_id(topic.chain.id));
-    let is_continued =
-        earlier.is_some_and(|old| old.based_ms == topic.chain.based_ms && old.tip.is_some());
-    let retention_ms =
-        settings.values.get("delete.retention.ms").and_then(|text| text.parse().ok());
-    let resumed_until_ms =
-        topic.resumed_from_ms.map(|at| at.saturating_add(retention_ms.unwrap_or(0)));
-    let until_ms = if is_continued { Some(i64::MIN) } else { resumed_until_ms };
-    topic.tombstones_until_ms =
-        until_ms.filter(|_| topic.is_compacted && topic.chain.tip.is_some());
-}
-
-/// A head with the counts and sizes of a restore point.
-fn totals(point: &BackupPoint, earlier: Option<&BackupPoint>) -> PointHead {
-    let is_users = |one: &&TopicChain| !names::is_coordinators(&one.name);
-    let added = |chain: &TopicChain| {
-        let before = earlier.and_then(|point| point.topic_by_id(chain.id));
-        let before =
-            before.filter(|old| old.based_ms == chain.based_ms).map_or(0, |old| old.written_bytes);
-        chain.written_bytes.saturating_sub(before)
-    };
-    PointHead {
-        topics: point.topics.iter().filter(is_users).count() as u64,
-        bytes: point.topics.iter().map(|chain| chain.bytes).sum(),
-        added_bytes: point.topics.iter().map(added).sum(),
-        missed: earlier
-            .map_or(0, |earlier| point.missed_since(earlier).iter().map(|(_, count)| count).sum()),
-        ..PointHead::default()
-    }
-}
-
-fn missed_text(missed: &[(String, u64)]) -> Option<String> {
-    let (first, _) = missed.first()?;
-    let count: u64 = missed.iter().map(|(_, count)| count).sum();
-    let others = if missed.len() > 1 { " and other partitions" } else { "" };
-    Some(format!(
-        "no point has {count} offsets of {first}{others}: they were deleted first. Make points more often"
-    ))
-}
-
 const LOST_POINTS: &str = "the store has lost its newest points or all of them. Look for a rule or a person that \
                            deletes objects, or a folder that is not mounted, and run `ottla backup verify`";
-const OVERTAKEN_MAX: u32 = 4;
+const ATTEMPTS_MAX: u32 = 4;
 const UNSETTLED_MAX: u32 = 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// An attempt that copies less counts as no progress, because a cluster in use always has a few new records.

@@ -38,6 +38,9 @@ pub enum BackupCall {
     FullPoint { url: Str, after: u64 },
     /// Asks for the [`BrokerProcesses`].
     Processes,
+    /// Asks for the offset (int64) from which on the broker's replica of a compacted partition has all tombstones and transaction
+    /// markers. The response is empty if the broker has no such replica.
+    PurgedEnd { topic_id: Uuid, partition: i32 },
 }
 
 /// The registered processes of all brokers, in one broker's metadata.
@@ -170,6 +173,11 @@ impl BackupCall {
             }
             BackupCall::Directories => out.put_i8(3),
             BackupCall::Processes => out.put_i8(5),
+            BackupCall::PurgedEnd { topic_id, partition } => {
+                out.put_i8(6);
+                out.put_slice(&topic_id.0);
+                out.put_i32(*partition);
+            }
             BackupCall::FullPoint { url, after } => {
                 out.put_i8(4);
                 put_text(&mut out, url);
@@ -217,6 +225,10 @@ impl BackupCall {
                 after: input.i64("after")?.cast_unsigned(),
             }),
             5 => Some(BackupCall::Processes),
+            6 => Some(BackupCall::PurgedEnd {
+                topic_id: input.uuid("topic id")?,
+                partition: input.i32("partition")?,
+            }),
             _ => None,
         })
     }

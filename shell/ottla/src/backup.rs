@@ -6,6 +6,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 use ottla_archive::expiry::RetentionWish;
+use ottla_archive::pins::RecordLoss;
 use ottla_archive::point::{PointHead, StoredTopic};
 use ottla_backup::{
     BackupError, BackupOptions, BackupProgress, BackupSchedule, BackupVault, BackupWriter,
@@ -40,6 +41,13 @@ pub(crate) fn run(command: &BackupCommand) -> Exit {
             list_topics(&open(&env, url)?, topic, *output).await
         }
         BackupCommand::Verify { url } => verify(&env, &open(&env, url)?).await,
+        BackupCommand::AcceptLoss { url, point } => {
+            ottla_backup::accept_loss(&open(&env, url)?, *point).await.map_err(ending)?;
+            output::print(&format!(
+                "the loss is accepted: point {point} now expires like any other\n"
+            ));
+            Ok(())
+        }
         BackupCommand::Restore(flags) => match &flags.topic {
             Some(topic) => restore::topic(&env, flags, topic).await,
             None => restore::cluster(&env, flags).await,
@@ -138,6 +146,9 @@ async fn list_topics(vault: &BackupVault<OsEnv>, name: &str, format: Format) -> 
     if topics.is_empty() {
         return Err((Exit::NotFound, format!("no point of {} has a topic {name:?}", vault.url())));
     }
+    let mut losses = ottla_backup::record_losses(vault).await.map_err(ending)?;
+    losses.retain(|loss| topics.iter().any(|one| loss.affects(one.last_point, Some(one.id))));
+    warn_of_losses(&losses);
     let objects = topics.iter().map(|one| {
         serde_json::json!({
             "topic": one.name.as_str(), "topic_id": one.id.to_string(), "last_point": one.last_point,
@@ -163,10 +174,18 @@ fn stored(topic: &StoredTopic) -> String {
 
 async fn list(vault: &BackupVault<OsEnv>, format: Format) -> BackupOutcome {
     let heads = vault.heads().await.map_err(ending)?;
+    let losses = ottla_backup::record_losses(vault).await.map_err(ending)?;
     let mut rows = table::table(&["POINT", "TIME", "TOPICS", "SIZE", "ADDED", "NOTES"]);
     let mut objects = Vec::new();
     for head in heads.iter().flatten() {
+        let own_loss = losses.iter().find(|loss| loss.point == head.number);
+        let lost_topics =
+            own_loss.map(|loss| Vec::from_iter(loss.topics.iter().map(|(name, _)| name.as_str())));
+        let earlier =
+            losses.iter().rfind(|loss| loss.affects(head.number, None)).map(|loss| loss.point);
         let notes = [
+            own_loss.map(|_| "kept for a loss".to_owned()),
+            earlier.map(|point| format!("lacks records of point {point}")),
             (head.missed > 0).then(|| format!("missed {}", counted(head.missed, "offset"))),
             (!head.has_whole_transactions).then(|| "may split transactions".to_owned()),
             (!head.has_all_settings).then(|| "no users".to_owned()),
@@ -187,7 +206,7 @@ async fn list(vault: &BackupVault<OsEnv>, format: Format) -> BackupOutcome {
             "cluster_id": head.cluster_id.as_str(), "topics": head.topics, "bytes": head.bytes,
             "added_bytes": head.added_bytes, "missed_offsets": head.missed,
             "whole_transactions": head.has_whole_transactions, "all_settings": head.has_all_settings,
-            "retention_ms": head.keep_ms,
+            "retention_ms": head.keep_ms, "kept_for_topics": lost_topics, "lacks_records_of_point": earlier,
         }));
     }
     output::print(&match format {
@@ -195,7 +214,14 @@ async fn list(vault: &BackupVault<OsEnv>, format: Format) -> BackupOutcome {
         Format::Json => format!("{:#}\n", serde_json::Value::from(objects)),
         Format::Jsonl => objects.iter().map(|object| format!("{object}\n")).collect(),
     });
+    warn_of_losses(&losses);
     heads.into_iter().try_for_each(|head| head.map(drop).map_err(ending))
+}
+
+fn warn_of_losses(losses: &[RecordLoss]) {
+    for loss in losses {
+        output::eprint_line(&format!("warning: {}", ottla_backup::loss_advice(loss)));
+    }
 }
 
 async fn verify(env: &OsEnv, vault: &BackupVault<OsEnv>) -> BackupOutcome {

@@ -197,7 +197,14 @@ async fn add_settings<E: Env>(
         return Ok(None);
     };
     let cluster = client.metadata(Some(std::slice::from_ref(&name))).await?;
-    let is_missing = find(&cluster, &name)?.is_none();
+    let is_missing = match find(&cluster, &name) {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            return Ok(Some(format!(
+                "this user may not describe \"{name}\", the dead-letter topic of queue \"{group}\"; check that it exists"
+            )));
+        }
+        found => found?.is_none(),
+    };
     Ok(is_missing.then(|| format!("the cluster lacks \"{name}\", the dead-letter topic of queue \"{group}\"; restore it too")))
 }
 

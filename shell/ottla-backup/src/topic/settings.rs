@@ -122,16 +122,21 @@ impl CopyPlan {
         restored: &mut RestoredTopic,
     ) -> BackupResult {
         let admin = Admin::new(target.clone());
-        let loading = LOADING.iter().map(|(key, _)| *key).filter(|key| *key != RETENTION);
+        let mut paused = vec![RETENTION_MS];
+        if self.original.settings.values.get(RETENTION_BYTES).is_none_or(|bytes| bytes != "-1") {
+            paused.push(RETENTION_BYTES);
+        }
+        let loading = LOADING.iter().map(|(key, _)| *key).filter(|key| !paused.contains(key));
         let resets = loading.filter(|key| !self.settings.contains_key(*key));
-        let sets = self.settings.iter().filter(|(key, _)| *key != RETENTION);
+        let sets = self.settings.iter().filter(|(key, _)| !paused.contains(&key.as_str()));
         let resets = resets.map(|key| ConfigChange::Delete(key.into()));
         let changes = Vec::from_iter(
             resets.chain(sets.map(|(key, value)| ConfigChange::Set(key.into(), value.into()))),
         );
         admin.alter_configs(&Resource::Topic(self.name.clone()), &changes, false).await?;
         let keys = self.original.settings.values.keys().filter(|key| !self.left_out.contains(*key));
-        let keys = BTreeSet::from_iter(keys.map(String::as_str).filter(|key| *key != RETENTION));
+        let keys =
+            BTreeSet::from_iter(keys.map(String::as_str).filter(|key| !paused.contains(key)));
         let mut looks = 0;
         let (copy, faults) = loop {
             let topic = admin.describe_topic(&self.name).await?;
@@ -152,7 +157,9 @@ impl CopyPlan {
         restored.partitions = copy.partitions;
         restored.replicas = copy.replicas;
         restored.is_tiered = copy.settings.is_tiered();
-        restored.retention_ms = self.settings.get(RETENTION).map(Str::from);
+        restored.paused =
+            paused.iter().map(|key| (*key, self.settings.get(*key).cloned())).collect();
+        restored.paused.retain(|(_, value)| value.as_deref() != Some("-1"));
         Ok(())
     }
 
@@ -184,12 +191,13 @@ fn description(point: &BackupPoint, chain: &TopicChain) -> TopicDescription {
     }
 }
 
-const RETENTION: &str = "retention.ms";
+const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
 /// The topic's settings while it is filled. With them it takes every record as it is, and keeps it.
 const LOADING: [(&str, &str); 8] = [
     (POLICY, "delete"),
-    (RETENTION, "-1"),
-    ("retention.bytes", "-1"),
+    (RETENTION_MS, "-1"),
+    (RETENTION_BYTES, "-1"),
     (COMPRESSION, "producer"),
     (BATCH_BYTES, "2147483647"),
     (TIMESTAMP_TYPE, "CreateTime"),

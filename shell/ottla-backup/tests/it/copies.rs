@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_backup::{BackupProgress, PointChoice, RestoreTopic};
 use ottla_client::admin::Resource;
+use ottla_client::copying::queues::finish_jobs;
 use ottla_client::{
     Consumer, ConsumerOptions, Producer, ProducerOptions, ProducerRecord, ShareConsumer,
     ShareConsumerOptions, TopicPartition, TransactionOptions, TransactionWriter,
@@ -128,6 +129,20 @@ fn finished_jobs_stay_finished_and_the_queue_gets_its_settings() {
         assert_eq!(restored.faults, [""; 0]);
         assert!(restored.differences[0].starts_with("the cluster lacks \"dlq.t\""), "{restored:?}");
         assert_eq!(work(&other, "t", |_| true).await, [4, 7]);
+    });
+}
+
+#[test]
+fn more_ranges_of_finished_jobs_than_one_write_takes_stay_finished() {
+    run(4, 1, async |site| {
+        let group = "workers".into();
+        site.write("t", 0..6).await;
+        let start = [(TopicPartition::new("t", 0), 0)].into();
+        site.admin().set_share_group_offsets(&group, &start).await.unwrap();
+        let topic = site.admin().describe_topic(&"t".into()).await.unwrap();
+        let odd = Vec::from_iter((0..40_001).map(|at| 2 * at + 1..2 * at + 2));
+        finish_jobs(&site.client(), &group, (&topic, 0), &odd).await.unwrap();
+        assert_eq!(work(site, "t", |_| true).await, [0, 2, 4]);
     });
 }
 

@@ -1,11 +1,10 @@
-//! The contents of a backup over time: expiry, damage, compaction and truncation.
+//! The contents of a backup over time: expiry, damage and compaction.
 
 use std::time::Duration;
 
 use ottla_archive::expiry::RetentionWish;
 use ottla_backup::{BackupError, BackupOptions, BackupProgress, PointChoice, verify};
 use ottla_client::{ProducerRecord, TopicPartition};
-use ottla_env::sim::LossPlan;
 use ottla_env::store::Store;
 
 use crate::site::{Site, options, record, run};
@@ -40,8 +39,15 @@ fn old_points_expire_with_their_packs_and_the_newest_stays() {
             Vec::from_iter(150..200)
         );
         site.sim.sleep(Duration::from_secs(30)).await;
+        site.writer_on(&site.env, options.clone()).create().await.unwrap();
+        assert_eq!(
+            verified(site).await,
+            (vec![6, 7], vec![]),
+            "one long pause counts only in part"
+        );
+        site.sim.sleep(Duration::from_secs(40)).await;
         let head = site.writer_on(&site.env, options).create().await.unwrap().head;
-        assert_eq!(verified(site).await, (vec![7], vec![]));
+        assert_eq!(verified(site).await, (vec![8], vec![]));
         let objects = site.store.objects();
         assert_eq!(
             site.packs().iter().map(|name| objects[name].len() as u64).sum::<u64>(),
@@ -63,7 +69,7 @@ fn an_idle_cluster_costs_the_same_requests_with_many_partitions() {
             assert_eq!(site.back_up().await.added_bytes, 0);
             calls.push(site.store.calls() - before);
         }
-        assert_eq!(calls, [7, 7]);
+        assert_eq!(calls, [8, 8]);
     });
 }
 
@@ -166,32 +172,4 @@ fn a_key_whose_tombstone_came_and_went_between_two_points_stays_deleted() {
         site.back_up().await;
         assert_eq!(site.restored("r", 1, PointChoice::Newest).await.numbers("t").await, numbers);
     });
-}
-
-/// Goal: the backup notices a node that goes back to an earlier disk, and so reuses offsets in the same leader epoch.
-#[test]
-fn a_log_that_was_truncated_is_copied_again_whether_it_is_shorter_or_longer() {
-    for later in [100..105, 100..150] {
-        run(5, 1, async |site| {
-            site.create("t", 1, &[]).await;
-            site.write("t", 0..10).await;
-            let earlier = site.sim.disk("s0").after(&LossPlan::kill());
-            site.write("t", 10..30).await;
-            site.back_up().await;
-            site.sim.kill("s0");
-            site.sim.node_on("back0", earlier);
-            let back = site.sibling("back", 1);
-            back.start().await;
-            back.write("t", later.clone()).await;
-            // The restarted node registers later in the metadata log than the restore point was taken, so only the records show the
-            // rollback.
-            site.sim.sleep(Duration::from_secs(30)).await;
-            site.sim.kill("back0");
-            back.restart(0).await;
-            back.back_up().await;
-            let copy = site.restored("r", 1, PointChoice::Newest).await;
-            assert_eq!(copy.numbers("t").await, Vec::from_iter((0..10).chain(later)));
-            assert_eq!(verified(site).await, (vec![1, 2], vec![]));
-        });
-    }
 }

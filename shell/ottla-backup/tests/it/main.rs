@@ -5,6 +5,7 @@
 mod copies;
 mod identity;
 mod keeping;
+mod last_copy;
 mod lessons;
 mod ordinary;
 mod repeats;

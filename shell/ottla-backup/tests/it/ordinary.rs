@@ -14,7 +14,7 @@ use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use crate::keeping::verified;
 use crate::site::{Site, options, record, run};
 
-const COMPACTED: [(&str, &str); 3] =
+pub(crate) const COMPACTED: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0")];
 
 pub(crate) async fn limit_clients(site: &Site<'_>, key: &'static str, bytes_per_second: f64) {
@@ -69,11 +69,33 @@ fn any_number_of_cleaned_topics_is_copied_again_in_one_point() {
         }
         site.until_compacted("state-0", 2).await;
         site.until_compacted("state-29", 2).await;
+        // After a restart the leader cannot rule out that the cleaner has removed tombstones.
+        site.sim.sleep(Duration::from_secs(70)).await;
+        site.sim.kill("s0");
+        site.restart(0).await;
         site.back_up().await;
         assert_eq!(
             site.restored("r", 1, PointChoice::Newest).await.numbers("state-29").await,
             [0, 1]
         );
+    });
+}
+
+#[test]
+fn a_table_whose_values_are_replaced_is_not_copied_again() {
+    run(8, 1, async |site| {
+        site.create("t", 1, &COMPACTED).await;
+        site.write("t", 0..100).await;
+        site.back_up().await;
+        for number in [0, 0, 100] {
+            site.sim.sleep(Duration::from_secs(1)).await;
+            site.write("t", number..number + 1).await;
+        }
+        site.until_compacted("t", 101).await;
+        let head = site.back_up().await;
+        assert!(head.added_bytes < head.bytes / 10, "{head:?}");
+        let copy = site.restored("r", 1, PointChoice::Newest).await;
+        assert!(copy.read("t").await.ends_with(&site.read("t").await));
     });
 }
 
@@ -153,7 +175,7 @@ fn the_requests_of_a_restore_do_not_grow_with_the_points() {
         let before = site.store.calls();
         let copy = site.sibling("r", 1);
         copy.restore_node(0, PointChoice::Newest, &BackupProgress::default()).await.unwrap();
-        assert!(site.store.calls() - before <= 16, "{} requests", site.store.calls() - before);
+        assert!(site.store.calls() - before <= 19, "{} requests", site.store.calls() - before);
         copy.start().await;
         assert_eq!(copy.read("t").await, site.read("t").await);
         assert_eq!(verified(site).await, (Vec::from_iter(1..=150), vec![]));

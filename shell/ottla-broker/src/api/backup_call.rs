@@ -57,6 +57,11 @@ pub(super) async fn answer<E: Env>(
             });
             BrokerProcesses { next_offset: image.next_offset, all: all.collect() }.encode()
         }
+        BackupCall::PurgedEnd { topic_id, partition } => {
+            let topic = node.partitions.topic_by_id(topic_id);
+            let end = topic.and_then(|topic| topic.partition(partition)?.log.purged_end());
+            end.into_iter().flat_map(i64::to_be_bytes).collect()
+        }
         BackupCall::FullPoint { url, after } => {
             node.backups.request_full_point(&url, after, node.env.now()).encode()
         }

@@ -5,12 +5,12 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{CWD, Mode, OFlags, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use super::env::OsEnv;
@@ -160,13 +160,15 @@ fn blocking<T: Send + 'static>(
 }
 
 fn begin(unfinished: &Path) -> io::Result<File> {
-    make_folder_of(unfinished)?;
+    make_folder_of(unfinished, store_owner(unfinished)?)?;
     OpenOptions::new().write(true).create_new(true).mode(0o600).open(unfinished)
 }
 
 fn finish(file: &File, unfinished: &Path, path: &Path, replaces: bool) -> io::Result<()> {
+    let owner = store_owner(unfinished)?;
+    give_to(owner, file)?;
     file.sync_all()?;
-    let folder = make_folder_of(path)?;
+    let folder = make_folder_of(path, owner)?;
     if replaces {
         fs::rename(unfinished, path)?;
         return sync_folder(folder);
@@ -183,15 +185,43 @@ fn finish(file: &File, unfinished: &Path, path: &Path, replaces: bool) -> io::Re
     named
 }
 
+/// The ids of a user and a group.
+type Owner = (u32, u32);
+
+/// The user who has first written to the store, or else the owner of its folder. `None` for root, and if there is no folder yet.
+fn store_owner(unfinished: &Path) -> io::Result<Option<Owner>> {
+    for folder in unfinished.ancestors().skip(1).take(2) {
+        if let Some(found) = if_any(fs::metadata(folder))? {
+            return Ok((found.uid() != 0).then(|| (found.uid(), found.gid())));
+        }
+    }
+    Ok(None)
+}
+
+/// Gives a new file or folder of root to the store's owner. Only its owner may read it, so one backup by hand with `sudo` would
+/// otherwise lock the node out of its own store.
+fn give_to(owner: Option<Owner>, file: &File) -> io::Result<()> {
+    match owner {
+        Some((user, group)) if file.metadata()?.uid() == 0 => fchown(file, Some(user), Some(group)),
+        _ => Ok(()),
+    }
+}
+
 /// Makes the folders above a path durably, and returns the innermost.
-fn make_folder_of(path: &Path) -> io::Result<&Path> {
+fn make_folder_of(path: &Path, owner: Option<Owner>) -> io::Result<&Path> {
     let folder = folder_of(path);
     if !folder.try_exists()? {
-        let outer = make_folder_of(folder)?;
+        let outer = make_folder_of(folder, owner)?;
         match DirBuilder::new().mode(0o700).create(folder) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-            _ => sync_folder(outer)?,
+            Ok(()) => {
+                // The store's owner could have put a link in the folder's place.
+                let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                give_to(owner, &rustix::fs::open(folder, flags, Mode::empty())?.into())?;
+            }
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            Err(error) => return Err(error),
         }
+        sync_folder(outer)?;
     }
     Ok(folder)
 }

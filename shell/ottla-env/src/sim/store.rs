@@ -38,6 +38,7 @@ struct SimBucket {
     trouble: StoreTrouble,
     random: Random,
     calls: u64,
+    capacity_bytes: Option<usize>,
 }
 
 impl SimStore {
@@ -45,12 +46,17 @@ impl SimStore {
     pub fn new(env: SimEnv) -> SimStore {
         let random = Random::new(env.random_u64());
         let (objects, trouble) = Default::default();
-        let state = SimBucket { objects, trouble, random, calls: 0 };
+        let state = SimBucket { objects, trouble, random, calls: 0, capacity_bytes: None };
         SimStore { env, state: Arc::new(Mutex::new(state)) }
     }
 
     pub fn set_trouble(&self, trouble: StoreTrouble) {
         self.state.lock().trouble = trouble;
+    }
+
+    /// Refuses each write after which the objects would have more bytes than these.
+    pub fn set_capacity(&self, bytes: usize) {
+        self.state.lock().capacity_bytes = Some(bytes);
     }
 
     /// The number of calls so far.
@@ -99,6 +105,10 @@ impl SimStore {
         self.call(move |state, now_ms| {
             if !replaces && state.objects.contains_key(&name) {
                 return Err(StoreError::new(StoreFault::Exists, "the object exists"));
+            }
+            let used = || state.objects.values().map(|(bytes, _)| bytes.len()).sum::<usize>();
+            if state.capacity_bytes.is_some_and(|capacity| used() + bytes.len() > capacity) {
+                return Err(StoreError::new(StoreFault::Failed, "the store is full"));
             }
             state.objects.insert(name, (bytes, now_ms));
             Ok(())

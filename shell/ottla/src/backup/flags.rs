@@ -34,6 +34,14 @@ pub(crate) enum BackupCommand {
     },
     /// Write the data directories of a new cluster, or bring one topic into a running cluster.
     Restore(RestoreBackup),
+    /// Let a restore point expire that is kept because the cluster has lost some of its records.
+    AcceptLoss {
+        /// The backup's folder or bucket.
+        url: String,
+        /// The number of that restore point.
+        #[arg(long, value_name = "N")]
+        point: u64,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -80,14 +80,17 @@ fn report(name: &str, restored: &RestoredTopic) -> String {
     text.extend(restored.differences.iter().map(|one| format!("  differs: {one}\n")));
     text.extend(restored.losses.iter().map(|one| format!("  LOST: {one}\n")));
     text.extend(restored.faults.iter().map(|one| format!("  FAULT: {one}\n")));
-    let command = match restored.retention_ms.as_deref() {
-        Some("-1") => return text,
-        Some(ms) => format!("set retention.ms={ms}"),
-        None => "unset retention.ms".to_owned(),
-    };
-    text + &format!(
-        "Its retention is paused. To resume it: ottla config {command} --topic {name}\n"
-    )
+    let commands = Vec::from_iter(restored.paused.iter().map(|(key, value)| match value {
+        Some(value) => format!("ottla config set {key}={value} --topic {name}"),
+        None => format!("ottla config unset {key} --topic {name}"),
+    }));
+    if !commands.is_empty() {
+        text.push_str(&format!(
+            "Its retention is paused. To resume it: {}\n",
+            commands.join(" && ")
+        ));
+    }
+    text
 }
 
 fn choice(env: &OsEnv, flags: &RestoreBackup) -> PointChoice {

@@ -1,0 +1,109 @@
+//! Finds the records that a restore point has and the cluster has lost since, and tells restores about them.
+//!
+//! A partition whose only disk was replaced starts again at offset 0, and the next restore point copies it as it is. The restore point
+//! before it then has the only copy of the records. So it is pinned until a person accepts the loss, and no restore passes over it
+//! unless the user names a later one.
+
+use std::time::Duration;
+
+use ottla_archive::chain::PartitionChain;
+use ottla_archive::pins::RecordLoss;
+use ottla_archive::point::BackupPoint;
+use ottla_client::Client;
+use ottla_env::Env;
+use ottla_protocol::Uuid;
+
+use crate::copier::PackCopier;
+use crate::error::{BackupError, BackupResult};
+use crate::pins::record_losses;
+use crate::source::{self, SourcePlace};
+use crate::vault::{BackupVault, PointChoice};
+
+/// Compares each topic that was copied whole again with the `earlier` restore point. The reason for the new copy does not matter: a
+/// full restore point, or one that a killed process began, may hide a truncation too.
+pub(crate) async fn find<E: Env>(
+    client: &Client<E>,
+    copier: &PackCopier<E>,
+    places: &[SourcePlace],
+    earlier: &BackupPoint,
+) -> BackupResult<Option<RecordLoss>> {
+    let mut topics = Vec::new();
+    for place in places {
+        let copy = &copier.topics[&place.topic_id];
+        let chain = earlier.topic_by_id(place.topic_id);
+        let chain = chain.filter(|old| old.based_ms != copy.chain.based_ms);
+        let Some(old) = chain.and_then(|old| old.partitions.get(place.index)) else { continue };
+        let new = &copy.chain.partitions[place.index];
+        let topic = (copy.chain.name.clone(), place.topic_id);
+        let is_deleted = old.end <= old.start.max(new.start);
+        let is_equal = old.end == new.end && old.last == new.last;
+        if is_deleted || is_equal || topics.last() == Some(&topic) {
+            continue;
+        }
+        if new.end < old.end || is_replaced(client, place, old, copy.is_compacted).await? {
+            topics.push(topic);
+        }
+    }
+    Ok((!topics.is_empty()).then_some(RecordLoss { point: earlier.head.number, topics }))
+}
+
+/// Whether the log has other records at the last offset of its earlier copy.
+async fn is_replaced<E: Env>(
+    client: &Client<E>,
+    place: &SourcePlace,
+    old: &PartitionChain,
+    is_compacted: bool,
+) -> BackupResult<bool> {
+    // The cleaner may have removed the records at that offset, but the leader epochs still show a truncation.
+    if is_compacted
+        && let Some(last) = old.last
+        && source::epoch_end(client, place, last.leader_epoch)
+            .await?
+            .is_some_and(|end| end < old.end)
+    {
+        return Ok(true);
+    }
+    // The leader answers without records while it loads them from the tier.
+    for _ in 0..FETCHES_MAX {
+        for (_, answer) in source::fetch(client, vec![(place.clone(), old.end - 1)], 1).await? {
+            let records = answer?.records.unwrap_or_default();
+            if let Some(is_replaced) = old.is_replaced_in(&records, is_compacted) {
+                return Ok(is_replaced);
+            }
+        }
+        client.env().sleep(FETCH_PAUSE).await;
+    }
+    Err(source::silence(place, old.end - 1))
+}
+
+/// Says what an operator can do about a loss.
+pub fn loss_advice(loss: &RecordLoss) -> String {
+    let point = loss.point;
+    format!(
+        "{loss}. Restore them with --point {point}. That point is kept until you run `ottla backup accept-loss URL --point {point}`"
+    )
+}
+
+/// Describes the losses that affect a restore of point `number`: of one topic, or with `None` of the cluster. Fails if there are
+/// any, unless the user has chosen the restore point by its number.
+pub(crate) async fn check_restore<E: Env>(
+    vault: &BackupVault<E>,
+    choice: PointChoice,
+    number: u64,
+    topic_id: Option<Uuid>,
+) -> BackupResult<Vec<String>> {
+    let mut losses = record_losses(vault).await?;
+    losses.retain(|loss| loss.affects(number, topic_id));
+    let texts = Vec::from_iter(losses.iter().map(RecordLoss::to_string));
+    match losses.first() {
+        Some(first) if choice != PointChoice::Number(number) => Err(BackupError::Refused(format!(
+            "{}. Choose --point {} for the state before the loss, or --point {number} for the state after it. Nothing was changed",
+            texts.join("; "),
+            first.point
+        ))),
+        _ => Ok(texts),
+    }
+}
+
+const FETCHES_MAX: u32 = 100;
+const FETCH_PAUSE: Duration = Duration::from_millis(100);
