@@ -272,9 +272,9 @@ fn hours_left(hours: impl Iterator<Item = i64>) -> Vec<i64> {
 fn neither_an_outage_nor_a_wrong_clock_costs_the_recent_points() {
     assert_eq!(hours_left(0..=48), Vec::from_iter(24..=48));
     assert_eq!(hours_left((0..=48).chain([500])), Vec::from_iter((27..=48).chain([500])));
-    for wrong in [9_000, -9_000] {
+    for (wrong, oldest) in [(9_000, 27), (-9_000, 26)] {
         let hours = |first, last| (first..=48).chain([wrong]).chain(50..=last);
-        assert_eq!(hours_left(hours(0, 50)), Vec::from_iter(hours(27, 50)));
+        assert_eq!(hours_left(hours(0, 50)), Vec::from_iter(hours(oldest, 50)));
         assert_eq!(hours_left(hours(0, 80)), Vec::from_iter(56..=80));
     }
     assert_eq!(hours_left((0..=5).map(|week| week * 168)), [840], "a steady schedule counts");

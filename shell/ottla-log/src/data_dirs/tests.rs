@@ -106,7 +106,7 @@ fn a_lack_of_descriptors_or_memory_fails_the_start() {
             let env = sim.node("n");
             sim.block_on(async {
                 open(&env, &["/a", "/b"], false).close().await;
-                sim.disk("n").plan(DiskFault::new(errno).on(&[Call::Open]).at(path));
+                sim.disk("n").plan(DiskFault::new(errno).on(&[Call::Open, Call::Lock]).at(path));
                 let dirs = DataDirs::open(&env, vec![options("/a"), options("/b")], false);
                 dirs.ok().map(|dirs| dirs.online().len())
             })
