@@ -59,7 +59,8 @@ pub(crate) async fn expire<E: Env>(
     }
     let mut older = Vec::new();
     for number in pinned.range(..found.oldest.number) {
-        older.extend(vault.intact_point(*number).await?);
+        // A damaged one stops the sweep, because its packs may have the only copy of lost records, and nothing else tells which they are.
+        older.extend(vault.point(*number).await?);
     }
     for number in found.oldest.number..=newest.head.number {
         if let Some(mut oldest) = vault.intact_point(number).await? {

@@ -232,7 +232,7 @@ async fn is_near_limit<E: Env>(
 }
 
 /// Returns a message if the target has records before the mirror's first copy. That is a fault if they are copies of the same records,
-/// unless compaction removes it again.
+/// unless compaction removes them again.
 async fn earlier_records<E: Env>(
     target: &Client<E>,
     route: &CopyRoute,
@@ -254,7 +254,8 @@ async fn earlier_records<E: Env>(
         {
             let advice = copy_again(route);
             let fault = format!(
-                "{copy} has records twice, from offset {first} and from offset {second} on; {advice}"
+                "{copy} has records twice, from offset {first} and from offset {second} on. Save those that only the target has, \
+                 as after a failover or a restore of the source. Then {advice}"
             );
             return Ok(Some((Fault, fault)));
         }

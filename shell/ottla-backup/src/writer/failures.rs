@@ -50,9 +50,10 @@ impl<E: Env> BackupWriter<E> {
                 unused.extend(chain.numbers().map(|number| names::pack(chain.id, number)));
             }
         }
-        // No restore point may have these packs: neither this writer's, nor one of a writer that has adopted them.
+        // No restore point may have these packs: not this writer's, not a damaged one, and not one of a writer that has adopted them.
         if unused.is_empty()
             || session.is_point_sent
+            || newest.head.number != session.last_number
             || !self.has_last_points(session.last_number, session.last_number).await?
         {
             return Ok(false);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_archive::expiry::RetentionWish;
 use ottla_archive::names;
+use ottla_archive::pins::PointPin;
 use ottla_backup::{
     BackupError, BackupOptions, BackupProgress, BackupSchedule, CreatedPoint, PointChoice,
     accept_loss,
@@ -95,6 +96,25 @@ fn the_point_before_a_loss_is_kept_and_named_until_the_loss_is_accepted() {
             assert_eq!((verified(site).await.0, problems().await), (vec![14], vec![]));
         });
     }
+}
+
+#[test]
+fn the_packs_of_a_pinned_point_stay_while_it_cannot_be_read() {
+    run(9, 1, async |site| {
+        replace_records(site, 0).await;
+        site.back_up().await;
+        replace_records(site, 1).await;
+        site.back_up().await;
+        site.store.put(&PointPin::Loss(1).name(), "".into()).await.unwrap();
+        let name = names::point(1);
+        let intact = site.store.objects()[&name].clone();
+        site.store.put(&name, "damage".into()).await.unwrap();
+        site.sim.sleep(Duration::from_secs(2)).await;
+        let fault = create(site, keeping(1_000)).await.unwrap().fault.unwrap();
+        assert!(fault.contains(&name), "{fault}");
+        site.store.put(&name, intact).await.unwrap();
+        assert_eq!(verified(site).await, (vec![1, 3], vec![]));
+    });
 }
 
 #[test]
