@@ -4,6 +4,7 @@
 compile_error!("Ottla runs on Linux and macOS. On Windows, use WSL 2 or the container image.");
 
 mod advice;
+mod allocator;
 mod background;
 mod calls;
 mod clock;
@@ -38,6 +39,7 @@ mod watchdog;
 #[cfg(test)]
 mod tests;
 
+pub use allocator::OsAllocator;
 pub use background::run_in_background;
 pub use calls::longest_disk_call;
 pub use clock::OsSleep;

@@ -10,7 +10,7 @@ use ottla_sim::runner::{RunPlan, Scenario, replay, run};
 
 /// The same allocator as in the broker's binary. Simulations make many small, short-lived allocations.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ottla_env::os::OsAllocator = ottla_env::os::OsAllocator;
 
 const USAGE: &str =
     "usage: ottla-sim run [--seeds N] [--start S] [--seed X] [--height H] [--nodes N]

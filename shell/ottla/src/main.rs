@@ -38,7 +38,7 @@ use cli::{Cli, Command};
 use drop_in::server_scripts;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ottla_env::os::OsAllocator = ottla_env::os::OsAllocator;
 
 fn main() -> ExitCode {
     // Must come before the first allocation, which could otherwise use a huge page.

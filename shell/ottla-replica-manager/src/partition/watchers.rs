@@ -2,6 +2,9 @@
 //!
 //! If no fetch waits, an append takes no lock. A fetch is woken when about as many bytes have been appended as it
 //! asked for. It then reads again, and decides whether that is enough.
+//!
+//! The runtime runs one woken task on the thread that has woken it, and wakes another thread for a second task. That costs more
+//! than serving a small fetch. So a small append wakes only one of two followers, whose fetch then wakes the other.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
@@ -18,7 +21,29 @@ pub struct Waiter {
     expected: AtomicI64,
     woken: AtomicBool,
     notify: Notify,
+    successor: Mutex<Successor>,
 }
+
+/// The fetch that a waiter wakes when its own wait ends.
+#[derive(Default)]
+struct Successor {
+    /// The waiter is in [`Waiter::arrived`]. At any other time it may be busy for long, so it accepts no successor.
+    is_accepted: bool,
+    waiter: Option<Arc<Waiter>>,
+}
+
+/// Wakes the successor when a wait ends, also by a timeout or with its connection.
+struct WaitGuard<'a>(&'a Waiter);
+
+impl Drop for WaitGuard<'_> {
+    fn drop(&mut self) {
+        let successor = std::mem::take(&mut *self.0.successor.lock());
+        successor.waiter.inspect(|waiter| waiter.wake());
+    }
+}
+
+/// The followers of a larger append are served in parallel.
+const SMALL_APPEND_BYTES_MAX: u64 = 32 << 10;
 
 impl Waiter {
     /// Resets the count of bytes. Call this before reading, and afterwards call [`Waiter::arrived`] with the number of bytes that
@@ -31,20 +56,29 @@ impl Waiter {
 
     /// Completes when `bytes` have arrived since the last reset.
     pub async fn arrived(&self, bytes: i64) {
+        self.successor.lock().is_accepted = true;
+        let _guard = WaitGuard(self);
         self.expected.store(bytes, Ordering::SeqCst);
-        self.wake_if_enough();
+        if self.is_due() {
+            self.wake();
+        }
         self.notify.notified().await;
     }
 
-    fn add(&self, bytes: i64) {
-        self.arrived.fetch_add(bytes, Ordering::SeqCst);
-        self.wake_if_enough();
+    /// Whether enough bytes have arrived, and the fetch has not been woken yet.
+    fn is_due(&self) -> bool {
+        self.arrived.load(Ordering::SeqCst) >= self.expected.load(Ordering::SeqCst)
+            && !self.woken.load(Ordering::SeqCst)
     }
 
-    fn wake_if_enough(&self) {
-        if self.arrived.load(Ordering::SeqCst) >= self.expected.load(Ordering::SeqCst) {
-            self.wake();
+    /// Asks this fetch, which has just been woken, to wake `next`. Returns false if it cannot.
+    fn accept_successor(&self, next: &Arc<Waiter>) -> bool {
+        let mut successor = self.successor.lock();
+        let is_free = successor.is_accepted && successor.waiter.is_none();
+        if is_free {
+            successor.waiter = Some(Arc::clone(next));
         }
+        is_free
     }
 
     fn wake(&self) {
@@ -115,11 +149,21 @@ impl PartitionWatchers {
         if !self.is_watched.load(Ordering::SeqCst) {
             return;
         }
-        for watch in self.waiting.lock().iter_mut().filter(|watch| watch.isolation == isolation) {
+        let mut waiting = self.waiting.lock();
+        let mut woken: Option<&Waiter> = None;
+        for watch in waiting.iter_mut().filter(|watch| watch.isolation == isolation) {
             // Count at least one byte, so that progress whose bytes were not counted, such as a control batch, is still reported.
             let bytes = appended.saturating_sub(watch.reported).max(1);
             watch.reported = appended;
-            watch.waiter.add(i64::try_from(bytes).unwrap_or(i64::MAX));
+            let waiter = &watch.waiter;
+            waiter.arrived.fetch_add(i64::try_from(bytes).unwrap_or(i64::MAX), Ordering::SeqCst);
+            if !waiter.is_due() || woken.is_some_and(|first| first.accept_successor(waiter)) {
+                continue;
+            }
+            waiter.wake();
+            if isolation == FetchIsolation::LogEnd && bytes <= SMALL_APPEND_BYTES_MAX {
+                woken = Some(waiter);
+            }
         }
     }
 

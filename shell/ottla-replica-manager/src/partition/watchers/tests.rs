@@ -65,3 +65,24 @@ fn a_change_of_role_wakes_all_fetches() {
     watchers.wake_all();
     assert!(is_woken(&waiter, i64::MAX));
 }
+
+#[test]
+fn the_second_follower_is_woken_however_the_wait_of_the_first_ends() {
+    use futures_util::FutureExt as _;
+    for end in ["woken", "dropped", "over"] {
+        let watchers = Arc::new(PartitionWatchers::default());
+        let waiters = [(); 2].map(|()| Arc::new(Waiter::default()));
+        let _registrations =
+            waiters.each_ref().map(|one| watchers.watch(one, FetchIsolation::LogEnd));
+        let [mut first, mut second] = waiters.each_ref().map(|one| one.arrived(1).boxed());
+        assert_eq!([(&mut first).now_or_never(), (&mut second).now_or_never()], [None, None]);
+        let mut first = (end != "over").then_some(first);
+        watchers.appending(100);
+        watchers.extended();
+        match &mut first {
+            Some(first) if end == "woken" => assert_eq!(first.now_or_never(), Some(())),
+            _ => drop(first),
+        }
+        assert_eq!(second.now_or_never(), Some(()), "{end}");
+    }
+}
