@@ -2,8 +2,8 @@
 //! of which objects exist.
 //!
 //! A *hole* is a range of offsets that have left the local disk and that no object has. A *start marker* is an empty object that
-//! records the log start offset. A *generation* is a number in object names that the operator raises when a restored or cloned
-//! cluster takes over the bucket.
+//! records the log start offset. A *generation* is a number in object names that tells a restored or cloned cluster from its
+//! original.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,8 +21,8 @@ pub struct TierCatalogue {
     /// The log start offsets that leaders have written to the bucket, as marker objects, before they deleted objects.
     pub(crate) starts: BTreeSet<i64>,
     pub trust: TierTrust,
-    /// The lowest offset that each generation has uploaded.
-    first_offsets: BTreeMap<u32, i64>,
+    /// The ranges of offsets that each generation has uploaded, in ascending order. A generation usually has one.
+    uploaded: BTreeMap<u32, Vec<Range<i64>>>,
 }
 
 impl TierCatalogue {
@@ -38,10 +38,14 @@ impl TierCatalogue {
         }
         // Do not rely on the order of the listing. With a live object among the expired ones, retention would delete it.
         self.objects.sort_by_key(|one| (one.offsets.end, one.epoch, one.offsets.start));
-        self.first_offsets.clear();
+        self.uploaded.clear();
         for object in &self.objects {
-            let first = self.first_offsets.entry(object.generation).or_insert(i64::MAX);
-            *first = object.offsets.start.min(*first);
+            let ranges = self.uploaded.entry(object.generation).or_default();
+            let mut range = object.offsets.clone();
+            while let Some(joined) = ranges.pop_if(|last| last.end >= range.start) {
+                range.start = range.start.min(joined.start);
+            }
+            ranges.push(range);
         }
     }
 
@@ -58,16 +62,29 @@ impl TierCatalogue {
     /// `evicted_end` are only in the tier.
     fn is_trusted(&self, object: &TierObject, evicted_end: i64) -> bool {
         let generations = &self.trust.generations;
+        if object.generation != 0 && !generations.contains(&object.generation) {
+            return false;
+        }
         let later = generations.iter().filter(|later| **later > object.generation);
-        let boundary = match later.filter_map(|later| self.first_offsets.get(later)).min() {
-            Some(first) => *first,
-            None if self.trust.owns_bucket && object.generation == self.trust.generation() => {
-                i64::MAX
-            }
-            None => evicted_end,
+        let ranges = later.filter_map(|later| self.uploaded.get(later)).flatten();
+        let starts = ranges.clone().map(|range| range.start);
+        let Some(first) = starts.clone().min() else {
+            let is_current = self.trust.owns_bucket && object.generation == self.trust.generation();
+            return is_current || object.offsets.end <= evicted_end;
         };
-        object.offsets.end <= boundary
-            && (object.generation == 0 || generations.contains(&object.generation))
+        // A replica may have evicted more than the leader that has begun the later generation. If it leads before those records are
+        // uploaded again, they stay in the earlier generation, and the later one goes on at the end of one of its objects.
+        let is_boundary = |offset: i64| {
+            !ranges.clone().any(|range| range.contains(&(offset - 1)))
+                && self.ending_at(offset).any(|one| one.generation == object.generation)
+        };
+        object.offsets.end <= first
+            || starts.chain([evicted_end]).any(|at| object.offsets.end <= at && is_boundary(at))
+    }
+
+    fn ending_at(&self, end: i64) -> impl Iterator<Item = &TierObject> {
+        let later = self.objects[self.first_ending_after(end - 1)..].iter();
+        later.take_while(move |one| one.offsets.end == end)
     }
 
     pub fn forget(&mut self, object: &TierObject) {
@@ -76,9 +93,8 @@ impl TierCatalogue {
 
     /// The object with this last offset and leader epoch, for a caller that knows that the local records begin right after it.
     pub fn ending_with(&self, last_offset: i64, epoch: i32) -> Option<&TierObject> {
-        let later = self.objects[self.first_ending_after(last_offset)..].iter();
-        let mut ending = later.take_while(|one| one.offsets.end - 1 == last_offset);
-        ending.find(|one| one.epoch == epoch && self.is_trusted(one, last_offset + 1))
+        let end = last_offset.saturating_add(1);
+        self.ending_at(end).find(|one| one.epoch == epoch && self.is_trusted(one, end))
     }
 
     /// The object of this log that contains `offset`. If several do, the one that ends first is returned.
@@ -154,7 +170,7 @@ impl TierCatalogue {
     /// records proves nothing without objects either, because it may have been written to such a store.
     pub fn proves_start(&self, log: &TieredLog) -> bool {
         let written = self.starts.last().copied().unwrap_or(0);
-        log.was_untiered || !self.objects.is_empty() || written >= log.whole_start
+        !self.objects.is_empty() || written >= log.whole_start
     }
 
     /// The index of the first object that ends after `offset`.

@@ -1,13 +1,13 @@
-//! Decides whether a node may write to the tiered storage bucket and trust its objects (ADR 60).
+//! Keeps the objects of a cluster apart from those of its copies (ADR 60).
 //!
-//! A cluster that is restored from files, or cloned, reuses the offsets and leader epochs of its original for other records. If it
-//! trusted the original's later objects, consumers would get those in place of its own records. If it deleted objects, the original
-//! would lose records.
+//! A cluster that is restored from files, or cloned, reuses the offsets and leader epochs of its original for other records. If either
+//! trusted the other's later objects, consumers would get those in place of its own records.
 //!
-//! So before a node uploads or deletes, it records a new *claim* on its disk and then writes it to the bucket. A node whose disk
-//! lacks the bucket's newest claim for its node id must be an outdated copy, and is refused. The operator can hand it the bucket by
-//! configuring a new *generation*. Its objects then have that generation in their names, so they never collide with the original's.
+//! So before a node uploads or deletes, it records a new *claim* on its disk and then writes it to the bucket. A claim for its node
+//! id that it has not issued shows that there are two. Its cluster then begins a new *generation*, which is a number in the names of
+//! its later objects. It does not matter whether that cluster is the original or the copy, because both go on.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use ottla_protocol::Uuid;
@@ -51,26 +51,16 @@ pub struct ClaimCheck<'a> {
     pub generations: &'a [u32],
     /// The claims that are recorded on this node's disk. `None` on a new disk.
     pub issued: Option<&'a IssuedClaims>,
+    /// The last claim that this process has written and then found valid.
+    pub confirmed: Option<TierClaim>,
     /// The other brokers that are known to run, with their incarnation ids.
     pub peers: &'a [(i32, Uuid)],
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClaimRefusal {
-    /// `ottla.tier.generations` is not an ascending list of numbers, or leaves out generations of this cluster.
-    InvalidGenerations,
-    /// Another cluster has claimed the bucket with this later generation.
-    Superseded(u32),
-    /// The bucket's newest claim for this node id was not issued from this disk, so the disk may be an outdated copy.
-    Copied,
-    /// An object has the offsets and the epoch of local records, and other content.
-    Diverged,
 }
 
 impl TierClaim {
     /// Parses the name of a claim object, given without its folder.
     pub fn parse(name: &str) -> Option<TierClaim> {
-        let mut fields = name.strip_suffix(".claim")?.splitn(4, '-');
+        let mut fields = name.split_once('.')?.0.splitn(4, '-');
         let claim = TierClaim {
             generation: fields.next()?.parse().ok()?,
             node_id: fields.next()?.parse().ok()?,
@@ -84,7 +74,10 @@ impl TierClaim {
 impl fmt::Display for TierClaim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let TierClaim { generation, node_id, sequence, process } = self;
-        write!(f, "{generation:010}-{node_id}-{sequence:020}-{process}.claim")
+        // Release 0.5.0 stops its uploads if it sees the claim of a later generation. It does not know this suffix, so a rehearsal of
+        // an upgrade on a copy leaves the original alone.
+        let suffix = if *generation >= AUTOMATIC_GENERATION_MIN { "auto.claim" } else { "claim" };
+        write!(f, "{generation:010}-{node_id}-{sequence:020}-{process}.{suffix}")
     }
 }
 
@@ -128,38 +121,85 @@ impl ClaimCheck<'_> {
         self.generations.last().copied().unwrap_or(0)
     }
 
-    /// Checks the claims in the bucket. A node that cannot prove that its newest claim is its own, as on a new disk, is accepted if
-    /// a running broker of its cluster has a valid claim.
+    /// Whether no other cluster has used this node's id in the current generation. Otherwise the cluster needs a new generation.
     ///
-    /// # Errors
-    /// If this node may neither trust new objects nor change the bucket.
-    pub fn judge(&self, listed: &[TierClaim]) -> Result<(), ClaimRefusal> {
-        let latest = listed.iter().map(|claim| claim.generation).max().unwrap_or(0);
+    /// A node on a new disk is accepted if a running broker of its cluster has its own newest claim. A node with outdated claims is
+    /// not, because that broker may be the copy of an idle one.
+    pub fn is_valid(&self, listed: &[TierClaim]) -> bool {
+        let generation = self.generation();
         let rises = self.generations.is_sorted_by(|earlier, later| earlier < later)
             && self.generations.first() != Some(&0);
-        if !rises || self.issued.is_some_and(|own| !self.generations.starts_with(&own.generations))
-        {
-            return Err(ClaimRefusal::InvalidGenerations);
+        let mut used = self.issued.iter().flat_map(|issued| &issued.generations);
+        if !rises || !used.all(|one| self.generations.contains(one)) {
+            return false;
         }
-        if latest > self.generation() {
-            return Err(ClaimRefusal::Superseded(latest));
+        let current = listed.iter().filter(|claim| claim.generation == generation);
+        if current.clone().next().is_none() {
+            // Release 0.5.0 deletes its claims of a generation when it begins the next.
+            return listed.iter().all(|claim| claim.generation < generation);
         }
-        let newest_of = |node_id: i32| {
-            let all = listed
-                .iter()
-                .filter(move |one| (one.generation, one.node_id) == (self.generation(), node_id));
-            let sequence = all.clone().map(|claim| claim.sequence).max();
-            all.filter(move |claim| Some(claim.sequence) == sequence)
-        };
         let is_own = |claim: &TierClaim| self.issued.is_some_and(|own| own.has(claim));
-        let vouches =
-            |(id, process): &(i32, Uuid)| newest_of(*id).any(|claim| claim.process == *process);
-        let is_proven = newest_of(self.node_id).all(is_own) || self.peers.iter().any(vouches);
-        if is_proven { Ok(()) } else { Err(ClaimRefusal::Copied) }
+        if let Some(confirmed) = self.confirmed.filter(|claim| claim.generation == generation) {
+            return current
+                .filter(|claim| claim.node_id == self.node_id)
+                .filter(|claim| claim.sequence >= confirmed.sequence)
+                .all(is_own);
+        }
+        let vouches = |(id, process): &(i32, Uuid)| {
+            newest(listed, generation, *id).any(|claim| claim.process == *process)
+        };
+        let is_new_disk = self.issued.is_none_or(|issued| issued.sequences.is_empty());
+        newest(listed, generation, self.node_id).all(is_own)
+            || is_new_disk && self.peers.iter().any(vouches)
+    }
+
+    /// The generations that have this cluster's objects, for a node whose claim is not valid. A number that a person has chosen counts
+    /// only if this node may have used it, because another copy may have chosen the same.
+    pub fn own_generations(&self) -> Vec<u32> {
+        let least = if self.issued.is_some() { AUTOMATIC_GENERATION_MIN } else { 1 };
+        let configured = self.generations.iter().filter(|one| **one >= least);
+        let used = self.issued.iter().flat_map(|issued| &issued.generations);
+        BTreeSet::from_iter(configured.chain(used).copied()).into_iter().collect()
     }
 }
 
+/// Whether no running broker's newest claim is from another process.
+pub fn have_claimed(listed: &[TierClaim], generation: u32, brokers: &[(i32, Uuid)]) -> bool {
+    brokers
+        .iter()
+        .all(|(id, process)| newest(listed, generation, *id).all(|claim| claim.process == *process))
+}
+
+/// The claims of a node with the highest sequence number. There are several if copies have written them at the same time.
+fn newest(listed: &[TierClaim], generation: u32, node_id: i32) -> impl Iterator<Item = &TierClaim> {
+    let all =
+        listed.iter().filter(move |one| one.generation == generation && one.node_id == node_id);
+    let sequence = all.clone().map(|claim| claim.sequence).max();
+    all.filter(move |claim| Some(claim.sequence) == sequence)
+}
+
+/// A generation above `latest`. It follows from the incarnation ids of the live brokers, so that the nodes of one cluster choose the
+/// same, and two copies that start together choose different ones. `None` if the numbers are used up.
+pub fn next_generation(latest: u32, processes: impl Iterator<Item = Uuid>) -> Option<u32> {
+    let mixed =
+        processes.fold(0, |sum, Uuid([.., high, low])| sum ^ u16::from_be_bytes([high, low]));
+    latest.max(AUTOMATIC_GENERATION_MIN).checked_add(1 + u32::from(mixed) % GENERATION_STEP_MAX)
+}
+
+/// Another generation than `own` that has had a claim less than `delay_ms` before the newest one of `own`. Each claim comes with the time of
+/// its write, so only the store's clock counts.
+pub fn other_live_generation(listed: &[(TierClaim, i64)], own: u32, delay_ms: i64) -> Option<u32> {
+    let of_own = listed.iter().filter(|(claim, _)| claim.generation == own);
+    let now_ms = of_own.map(|(_, written_ms)| *written_ms).max().unwrap_or(0);
+    let is_recent = |written_ms: i64| now_ms.saturating_sub(written_ms).max(0) < delay_ms;
+    let mut recent = listed.iter().filter(|(_, written_ms)| is_recent(*written_ms));
+    recent.find(|(claim, _)| claim.generation != own).map(|(claim, _)| claim.generation)
+}
+
 const EARLIER_PROCESSES_MAX: usize = 100;
+/// Lower generations were chosen by a person.
+const AUTOMATIC_GENERATION_MIN: u32 = 3_000_000_000;
+const GENERATION_STEP_MAX: u32 = 8192;
 
 #[cfg(test)]
 mod tests {
@@ -169,7 +209,7 @@ mod tests {
     const SECOND: Uuid = Uuid([2; 16]);
 
     fn terms<'a>(generations: &'a [u32], issued: &'a IssuedClaims) -> ClaimCheck<'a> {
-        ClaimCheck { node_id: 1, generations, issued: Some(issued), peers: &[] }
+        ClaimCheck { node_id: 1, generations, issued: Some(issued), confirmed: None, peers: &[] }
     }
 
     #[test]
@@ -181,19 +221,47 @@ mod tests {
         let mut copy = original.clone();
         // A crash may come between recording a claim on disk and writing it to the bucket.
         let unwritten = original.issue(terms(&[], &none), FIRST, &bucket);
-        assert_eq!(terms(&[], &original).judge(&bucket), Ok(()));
+        assert!(terms(&[], &original).is_valid(&bucket));
         bucket.push(unwritten);
-        assert_eq!(terms(&[], &original).judge(&bucket), Ok(()));
-        assert_eq!(terms(&[], &copy).judge(&bucket), Err(ClaimRefusal::Copied));
+        assert!(terms(&[], &original).is_valid(&bucket));
+        assert!(!terms(&[], &copy).is_valid(&bucket));
 
         let second_copy = copy.clone();
-        assert_eq!(terms(&[1], &copy).judge(&bucket), Ok(()));
+        assert!(terms(&[1], &copy).is_valid(&bucket));
         bucket.push(copy.issue(terms(&[1], &none), SECOND, &bucket));
-        assert_eq!(terms(&[], &original).judge(&bucket), Err(ClaimRefusal::Superseded(1)));
-        assert_eq!(terms(&[1], &second_copy).judge(&bucket), Err(ClaimRefusal::Copied));
+        assert!(terms(&[], &original).is_valid(&bucket));
+        assert!(!terms(&[], &original).is_valid(&bucket[2..]));
+        assert!(!terms(&[1], &second_copy).is_valid(&bucket));
+        assert!(terms(&[1], &second_copy).own_generations().is_empty());
         for invalid in [&[2][..], &[1, 1], &[0, 1], &[]] {
-            assert_eq!(terms(invalid, &copy).judge(&bucket), Err(ClaimRefusal::InvalidGenerations));
+            assert!(!terms(invalid, &copy).is_valid(&bucket));
+            assert_eq!(terms(invalid, &copy).own_generations(), [1]);
         }
+    }
+
+    #[test]
+    fn a_running_node_notices_a_copy_even_if_its_own_claim_is_the_newest() {
+        let none = IssuedClaims::default();
+        let mut original = none.clone();
+        let first = original.issue(terms(&[], &none), FIRST, &[]);
+        let of_copy = original.clone().issue(terms(&[], &none), SECOND, &[first]);
+        original.issue(terms(&[], &none), FIRST, &[]);
+        let last = original.issue(terms(&[], &none), FIRST, &[]);
+        let check = ClaimCheck { confirmed: Some(first), ..terms(&[], &original) };
+        assert!(check.is_valid(&[first, last]));
+        assert!(!check.is_valid(&[of_copy, last]));
+    }
+
+    #[test]
+    fn an_automatic_generation_has_claims_with_their_own_suffix() {
+        let generation = next_generation(7, [FIRST, SECOND].into_iter()).unwrap();
+        let claim = TierClaim { generation, node_id: 1, sequence: 2, process: Uuid::ONE };
+        let name = "3000000772-1-00000000000000000002-AAAAAAAAAAAAAAAAAAAAAQ.auto.claim";
+        assert_eq!(TierClaim::parse(name), Some(claim));
+        let listed = [(claim, 100), (TierClaim { generation: 0, ..claim }, 150)];
+        let rows = [(0, 51), (0, 50), (generation, 1), (generation, 0)];
+        let found = rows.map(|(own, delay_ms)| other_live_generation(&listed, own, delay_ms));
+        assert_eq!(found, [Some(generation), None, Some(0), None]);
     }
 
     #[test]
@@ -205,7 +273,7 @@ mod tests {
         for start in 2..20 {
             wrong = vec![issued.issue(terms(&[], &none), Uuid([start; 16]), &wrong)];
         }
-        assert_eq!(terms(&[], &issued).judge(&right), Ok(()));
+        assert!(terms(&[], &issued).is_valid(&right));
     }
 
     #[test]
@@ -213,9 +281,16 @@ mod tests {
         let claim =
             |node_id, sequence, process| TierClaim { generation: 0, node_id, sequence, process };
         let bucket = [claim(1, 4, FIRST), claim(2, 7, FIRST), claim(2, 8, SECOND)];
-        let judge =
-            |peers| ClaimCheck { node_id: 1, generations: &[], issued: None, peers }.judge(&bucket);
-        assert_eq!(judge(&[(2, SECOND)]), Ok(()));
-        assert_eq!(judge(&[(2, FIRST), (3, SECOND)]), Err(ClaimRefusal::Copied));
+        let is_valid = |peers| {
+            let check =
+                ClaimCheck { node_id: 1, generations: &[], issued: None, confirmed: None, peers };
+            check.is_valid(&bucket)
+        };
+        assert!(is_valid(&[(2, SECOND)]));
+        let outdated = IssuedClaims { generations: Vec::new(), sequences: vec![(FIRST, 3)] };
+        assert!(!ClaimCheck { peers: &[(2, SECOND)], ..terms(&[], &outdated) }.is_valid(&bucket));
+        assert!(have_claimed(&bucket, 0, &[(2, SECOND), (3, FIRST)]));
+        assert!(!have_claimed(&bucket, 0, &[(2, FIRST)]));
+        assert!(!is_valid(&[(2, FIRST), (3, SECOND)]));
     }
 }

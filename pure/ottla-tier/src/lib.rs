@@ -27,7 +27,10 @@ mod tests;
 
 pub use builder::TierObjectBuilder;
 pub use catalogue::TierCatalogue;
-pub use claim::{ClaimCheck, ClaimRefusal, IssuedClaims, TierClaim, TierTrust};
+pub use claim::{
+    ClaimCheck, IssuedClaims, TierClaim, TierTrust, have_claimed, next_generation,
+    other_live_generation,
+};
 pub use index::{TierChunk, TierIndex};
 pub use log::TieredLog;
 pub use object::TierObject;

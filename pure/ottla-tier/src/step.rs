@@ -25,6 +25,8 @@ pub struct TierPermissions {
     pub may_list: bool,
     /// False while backing off after a failed deletion, so that a store that refuses deletions does not block uploads.
     pub may_delete: bool,
+    /// Another copy of the cluster may need the partition's objects, so none is deleted yet.
+    pub keeps_objects: bool,
     /// Whether a [small](is_small_upload) upload is allowed: the last upload was not small, or enough time has passed since.
     pub may_upload_small: bool,
 }
@@ -86,7 +88,8 @@ impl TierCatalogue {
         (expired.map(|(offset, why)| TierStep::Expire(offset, why)))
             .or_else(evicts)
             .or_else(|| {
-                if turn.may_delete && self.trust.owns_bucket {
+                let must_wait = turn.keeps_objects && !self.objects.is_empty();
+                if turn.may_delete && !must_wait && self.trust.owns_bucket {
                     self.deletion(log, epoch)
                 } else {
                     None
@@ -119,6 +122,7 @@ impl TierCatalogue {
                 assert!(may_write, "only a leader that owns the bucket deletes objects");
                 let marked = start.or(self.starts.last().copied()).unwrap_or(0);
                 for object in names.iter().filter_map(|name| TierObject::parse(name)) {
+                    assert!(!turn.keeps_objects, "no other cluster needs a deleted object");
                     assert!(
                         is_given_up || object.offsets.end <= log.log_start_offset.min(marked),
                         "a deleted object lies below the log start offset and a start marker"

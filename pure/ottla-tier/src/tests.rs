@@ -23,6 +23,7 @@ const LEADER: TierPermissions = TierPermissions {
     is_listed: true,
     may_list: false,
     may_delete: true,
+    keeps_objects: false,
     may_upload_small: true,
 };
 
@@ -212,6 +213,7 @@ fn a_leader_writes_the_start_before_it_deletes_and_spares_later_epochs() {
     let names = vec![objects[0].to_string(), objects[1].to_string(), TierObject::start_name(3)];
     let step = TierStep::Delete { start: Some(22), names: names.clone() };
     assert_eq!(catalogue.next_step(&log, LEADER), Some(step));
+    assert_eq!(catalogue.next_step(&log, TierPermissions { keeps_objects: true, ..LEADER }), None);
     catalogue.note_deleted(Some(22), &names);
     assert_eq!(catalogue.next_step(&log, LEADER), None);
 }
@@ -245,6 +247,26 @@ fn a_restored_log_trusts_no_object_beyond_its_copy() {
     catalogue.trust = trust;
     let evicted = TieredLog { whole_start: 40, local_log_start: 40, ..log };
     assert_eq!(Vec::from_iter(catalogue.chain(&evicted, 0).cloned()), [shared, of(2, 20..40)]);
+}
+
+#[test]
+fn a_leader_that_has_evicted_more_than_the_first_leader_of_a_generation_has_no_hole() {
+    let new = |offsets, epoch| TierObject { generation: 2, ..object(offsets, epoch) };
+    let foreign = object(30..35, 5);
+    let objects = [
+        object(0..10, 1),
+        object(10..20, 1),
+        object(20..30, 5),
+        foreign,
+        new(10..20, 1),
+        new(30..40, 5),
+    ];
+    for (count, ends) in [(5, &[10, 20, 30][..]), (6, &[10, 20, 30, 40])] {
+        let mut catalogue = listed(&objects[..count], None);
+        catalogue.trust.generations = vec![2];
+        let log = log(0, ends[ends.len() - 1], |_| {});
+        assert_eq!(Vec::from_iter(catalogue.chain(&log, 0).map(|one| one.offsets.end)), ends);
+    }
 }
 
 #[test]

@@ -35,6 +35,7 @@ use crate::stall_watch::watch_stalls;
 
 mod damaged_files;
 mod start_error;
+mod tier_host;
 mod wiring;
 
 pub use start_error::StartError;
@@ -226,15 +227,8 @@ impl<E: Env> Broker<E> {
         let config = self.node.config.get();
         // The tier gets as much memory as requests do: a quarter of `ottla.memory.budget`.
         let memory_bytes = resource_limits(&node.env, &config).requests;
-
-        let metadata = Arc::downgrade(&node.metadata);
-        let live_brokers = Box::new(move || {
-            let image = metadata.upgrade().map(|metadata| metadata.image()).unwrap_or_default();
-            image.live_brokers().map(|broker| (broker.id, broker.incarnation_id)).collect()
-        });
-        let weak = Arc::downgrade(node);
-        let main = Box::new(move || Some(weak.upgrade()?.data_dirs.main().clone()));
-        let ownership = TierOwnership::new(&node.env, &node.identity, main, live_brokers);
+        let host = Box::new(tier_host::WeakNode(Arc::downgrade(node)));
+        let ownership = TierOwnership::new(&node.env, &node.identity, host);
         let tier = NodeTier::new(
             node.env.clone(),
             store,

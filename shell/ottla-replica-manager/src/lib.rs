@@ -39,6 +39,6 @@ pub use partition::registry::{HostedTopic, PartitionRegistry, is_internal};
 pub use partition::replica_context::{PartitionKey, ReplicaContext, ReplicationThrottle};
 pub use partition::watchers::{FetchIsolation, PartitionWatchers, Registration, Waiter};
 pub use tier::{
-    CONSUMER_BYTES_MIN, CacheLookup, NodeTier, SLOW_AFTER, TierDelay, TierOwnership, TierRead,
-    TierWait,
+    CONSUMER_BYTES_MIN, CacheLookup, NodeTier, SLOW_AFTER, TierDelay, TierHost, TierOwnership,
+    TierRead, TierWait,
 };

@@ -33,7 +33,7 @@ pub use cache::SLOW_AFTER;
 use cache::TierCache;
 pub use cache::TierDelay;
 pub use cache::TierWait;
-pub use ownership::TierOwnership;
+pub use ownership::{TierHost, TierOwnership};
 pub use read::{CONSUMER_BYTES_MIN, CacheLookup, TierRead};
 
 pub struct NodeTier<E: Env> {

@@ -67,8 +67,11 @@ keys! {
         backup_retention_ms: i64 = "604800000", at_least(1), "ottla.backup.retention.ms", ReadOnly, Medium;
         /// Folder or bucket for the topics with `remote.storage.enable`. All nodes need the same one, also controllers.
         tier_url: Option<String> = null, Check::NonEmpty, "ottla.tier.url", ReadOnly, Medium;
-        /// Gives the tier's bucket to a cluster that was restored from files or copied. `ottla cluster health` names the value.
+        /// The numbers that tell this cluster's objects in the tier from those of its copies. The brokers add to it themselves.
         tier_generations: Vec<String> = "", Check::Any, "ottla.tier.generations", ClusterWide, Low;
+        /// Time for which no object is deleted from the tier after this node has started, or after a copy of its cluster has used
+        /// the bucket. It keeps a copy for a test from deleting the records of its original.
+        tier_delete_delay_ms: i64 = "43200000", at_least(0), "ottla.tier.delete.delay.ms", ReadOnly, Low;
         /// Time in which the node reads all of its segments and its own files once, to find damage that no reader meets. -1
         /// turns this off.
         scrub_interval_ms: i64 = "604800000", at_least(-1), "ottla.scrub.interval.ms", ReadOnly, Medium;

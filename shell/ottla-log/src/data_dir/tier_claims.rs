@@ -25,7 +25,8 @@ impl<E: Env> DataDir<E> {
         for path in [second_copy::copy_of(&path), path] {
             let bytes = read_small_file(self.env().disk(), &path, BYTES_MAX)?.unwrap_or_default();
             if let Some(stored) = StoredClaims::parse(&String::from_utf8_lossy(&bytes)) {
-                let is_original = stored.born == self.birth()?;
+                let is_original =
+                    stored.born.zip(self.birth()?).is_none_or(|(old, new)| old == new);
                 let sequences = if is_original { stored.sequences } else { Vec::new() };
                 return Ok(Some(IssuedClaims { generations: stored.generations, sequences }));
             }
@@ -52,7 +53,8 @@ impl<E: Env> DataDir<E> {
         Ok(is_written)
     }
 
-    /// The creation time of the directory. Copy tools do not preserve it, so it tells a copied directory from its original.
+    /// The creation time of the directory. Copy tools do not preserve it, so the copy begins a new generation and spares
+    /// the original that work. Nothing else depends on it, because a snapshot keeps the time, and some systems report none.
     fn birth(&self) -> Result<Option<u128>, DiskError> {
         self.env().disk().created_ns(self.path()).map_err(DiskError::at("look at", self.path()))
     }

@@ -117,6 +117,7 @@ impl<E: Env> TierDriver<E> {
         let mut seen = BTreeSet::new();
         for (partition, log) in self.tiered() {
             seen.insert(key_of(&partition));
+            self.tier.note_topic(partition.topic_id());
             partition.log.hasten_flush(&log);
             self.with_schedule(&partition, |schedule| {
                 if !schedule.is_busy && self.next_step(&partition, &log, schedule).is_some() {
@@ -186,6 +187,7 @@ impl<E: Env> TierDriver<E> {
             may_list: schedule.follower_checks.backoff.until <= now
                 && !self.tier.ownership.is_refused(),
             may_delete: schedule.deletions.until <= now,
+            keeps_objects: self.tier.keeps_objects(partition.topic_id()),
             may_upload_small: schedule
                 .small_upload
                 .is_none_or(|(at, pause)| now.since(at) >= pause),

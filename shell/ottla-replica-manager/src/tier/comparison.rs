@@ -17,8 +17,8 @@ use super::loads::damaged;
 use super::{NodeTier, TierFault};
 
 impl<E: Env> NodeTier<E> {
-    /// Compares the last batch of an object with the log. If they differ, returns false and bars this node from changing the
-    /// bucket.
+    /// Compares the last batch of an object with the log. If they differ, this partition fails until the object is gone or
+    /// the cluster has begun a new generation. Returns false if that is already under way.
     pub(crate) async fn agrees_with(
         &self,
         log: &Arc<PartitionLog<E>>,
@@ -53,12 +53,18 @@ impl<E: Env> NodeTier<E> {
         // The log may have been truncated during the read. Then the difference proves nothing, and the caller's next check compares
         // the new leader epochs.
         let is_current = matches!(log.confirm(&view, offset..offset + 1, false), Ok(Some(_)));
-        if is_current {
-            tracing::error!(partition = %log.id(), offset, "the object {path} has other records than this node");
-            self.ownership.note_divergence();
+        if !is_current {
+            return Ok(true);
+        }
+        if self.renew_claim().await?.is_none() {
             return Ok(false);
         }
-        Ok(true)
+        Err(TierFault::of(format!(
+            "the object {path} has other records than {} at offset {offset}, as after a restore from files. To upload the local \
+             records under other names, run `ottla config set ottla.tier.generations={}`",
+            log.id(),
+            self.ownership.next_generations()?
+        )))
     }
 }
 

@@ -73,7 +73,7 @@ fn a_topic_that_is_tiered_while_the_store_is_down_keeps_its_local_records() {
 fn a_power_cut_at_any_request_loses_nothing() {
     for answered in 0.. {
         let mut has_cut = false;
-        on_site(ONE, &[], async |site| {
+        on_site(ONE, &[("ottla.tier.delete.delay.ms", "0")], async |site| {
             site.create(&[]).await;
             site.write(10).await;
             site.stop(0).await;

@@ -8,10 +8,12 @@ use ottla_client::admin::{ConfigChange, Resource};
 use ottla_env::Disk;
 use ottla_env::sim::{LossPlan, SimDisk};
 use ottla_env::store::Store;
+use ottla_protocol::Uuid;
+use ottla_tier::TierClaim;
 
-use super::site::{EVICT_ALL, LOCAL, ONE, THREE, TIERED, TierSite, on_site};
+use super::site::{EVICT_ALL, ONE, THREE, TIERED, TierSite, on_site};
 
-const REFUSED: &str = "no right to the tier";
+const SHORT_DELAY: (&str, &str) = ("ottla.tier.delete.delay.ms", "60000");
 
 impl TierSite<'_> {
     fn snapshot(&self, at: usize) -> SimDisk {
@@ -35,9 +37,8 @@ impl TierSite<'_> {
         self.admin().alter_configs(&Resource::Broker(None), &[change], false).await.unwrap();
     }
 
-    /// Makes the node the owner of the partition's objects, with the setting that `ottla cluster health` suggests.
+    /// Begins a new generation with the setting that `ottla cluster health` suggests.
     async fn claim(&self) {
-        self.until_problem(REFUSED).await;
         let problems = self.problems().await.concat();
         let (_, rest) = problems.split_once("ottla.tier.generations=").unwrap();
         self.set_generations(rest.split_once('`').unwrap().0).await;
@@ -59,18 +60,12 @@ fn each_restore_reads_its_own_records_and_the_last_copy_of_each_history_still_do
             histories.push((site.snapshot(0), site.written.clone()));
             site.restore(0, &first).await;
             site.written.truncate(6);
-            let objects = site.objects();
-            site.write(3).await;
-            site.until_problem(REFUSED).await;
-            site.sleep(5).await;
-            assert_eq!((site.offset(LOCAL).await, site.objects()), (6, objects));
+            site.write_and_evict(3).await;
             site.assert_serves(0, 0).await;
-            site.claim().await;
         }
         for (snapshot, written) in histories {
             site.restore(0, &snapshot).await;
             site.written = written;
-            site.claim().await;
             site.write_and_evict(2).await;
             site.assert_serves(0, 0).await;
             site.until_healthy().await;
@@ -78,30 +73,89 @@ fn each_restore_reads_its_own_records_and_the_last_copy_of_each_history_still_do
     });
 }
 
+/// The copy starts first and has the newest claim, so nothing tells it from its original.
 #[test]
-fn a_copy_deletes_no_object_and_a_second_claimant_is_refused() {
+fn a_copy_deletes_no_object_and_its_original_goes_on() {
     on_site(ONE, &[], async |site| {
         site.create(&[TIERED, EVICT_ALL]).await;
         site.write_and_evict(6).await;
-        let copy = site.snapshot(0);
-        site.write_and_evict(4).await;
         let original = site.snapshot(0);
+        site.restore(0, &original).await;
+        site.write_and_evict(3).await;
+        site.set_generations("1").await;
         let objects = site.objects();
-        site.restore(0, &copy).await;
         site.set(&[("retention.ms", "300")]).await;
         site.sleep(5).await;
         site.admin().delete_topic(&"t".into()).await.unwrap();
+        site.sleep(5).await;
+        site.stop(0).await;
+        site.start(0).await;
         site.sleep(60).await;
         assert_eq!(site.objects(), objects);
 
+        site.settings.push(SHORT_DELAY);
         site.restore(0, &original).await;
+        site.written.truncate(6);
+        site.write_and_evict(4).await;
+        site.sleep(100).await;
         site.assert_serves(0, 0).await;
-        site.set_generations("1").await;
-        site.write_and_evict(1).await;
-        site.restore(0, &copy).await;
-        site.until_problem("another cluster with this id has claimed it as generation 1").await;
-        site.set_generations("1").await;
-        site.until_problem("this node was copied").await;
+        site.until_healthy().await;
+        site.admin().delete_topic(&"t".into()).await.unwrap();
+        site.until("the objects go", async || site.objects().is_empty()).await;
+    });
+}
+
+#[test]
+fn a_running_cluster_makes_way_for_a_snapshot_and_deletes_nothing_while_that_runs() {
+    on_site(THREE, &[SHORT_DELAY], async |site| {
+        site.create(&[TIERED, EVICT_ALL]).await;
+        site.write_and_evict(8).await;
+        let (shared, _) = site.objects().swap_remove(0);
+        let claim = TierClaim { generation: 0, node_id: 2, sequence: 900, process: Uuid::ONE };
+        let name = format!("{}/claims/{claim}", site.node(0).broker.cluster_id());
+        for round in 0..5 {
+            site.store.bucket.put(&name, Default::default()).await.unwrap();
+            site.sleep(20).await;
+            if round == 0 {
+                site.admin().delete_records(&site.partition(), 6).await.unwrap();
+            }
+        }
+        site.write_and_evict(4).await;
+        assert_eq!(site.objects()[0].0, shared);
+        assert_ne!(site.objects().last().unwrap().1.generation, 0);
+        site.until("the deleted records go", async || site.objects()[0].0 != shared).await;
+        site.assert_all_serve(6).await;
+        site.until_healthy().await;
+    });
+}
+
+#[test]
+fn a_topic_whose_tiering_was_rehearsed_in_a_copy_keeps_its_start() {
+    on_site(ONE, &[], async |site| {
+        site.create(&[]).await;
+        site.write(4).await;
+        let original = site.snapshot(0);
+        site.set(&[TIERED, EVICT_ALL]).await;
+        site.write_and_evict(4).await;
+        site.restore(0, &original).await;
+        site.written.truncate(4);
+        site.write(4).await;
+        site.admin().delete_records(&site.partition(), 8).await.unwrap();
+        site.set(&[TIERED, EVICT_ALL]).await;
+        site.write_and_evict(4).await;
+        site.assert_serves(0, 8).await;
+    });
+}
+
+#[test]
+fn an_overwritten_list_of_generations_is_repaired() {
+    on_site(ONE, &[], async |site| {
+        site.create(&[TIERED, EVICT_ALL]).await;
+        for value in ["1", "2", "one"] {
+            site.set_generations(value).await;
+            site.write_and_evict(4).await;
+            site.assert_serves(0, 0).await;
+        }
     });
 }
 
@@ -127,7 +181,13 @@ fn an_object_with_other_records_is_found_without_a_claim() {
             site.stop(0).await;
         }
         site.start(0).await;
-        site.until_problem("other records at this node's offsets").await;
+        site.until_problem("has other records than t-0").await;
+        let written = std::mem::take(&mut site.written);
+        site.topic = "other";
+        site.create(&[TIERED, EVICT_ALL]).await;
+        site.write_and_evict(4).await;
+        site.topic = "t";
+        site.written = written;
         site.claim().await;
         site.until_evicted(8).await;
         site.assert_serves(0, 0).await;
@@ -135,7 +195,7 @@ fn an_object_with_other_records_is_found_without_a_claim() {
 }
 
 #[test]
-fn the_peers_of_a_restored_broker_vouch_for_it() {
+fn a_cluster_goes_on_with_a_restored_broker() {
     on_site(THREE, &[], async |site| {
         site.create(&[TIERED, EVICT_ALL]).await;
         site.write_and_evict(6).await;

@@ -51,7 +51,7 @@ fn failed_uploads_do_not_count_as_size() {
 /// KAFKA-16890 and KAFKA-16511: overlapping objects gave a wrong log start offset, and were never deleted.
 #[test]
 fn the_start_only_rises_through_overlapping_objects() {
-    on_site(APART, &[], async |site| {
+    on_site(APART, &[("ottla.tier.delete.delay.ms", "20000")], async |site| {
         site.create_on(vec![vec![1, 2]], &[TIERED]).await;
         site.stop(1).await;
         site.write(18).await;
@@ -81,7 +81,7 @@ fn the_start_only_rises_through_overlapping_objects() {
 /// KAFKA-16146: the log start offset was not in the checkpoint.
 #[test]
 fn a_start_within_the_tier_outlasts_a_power_cut() {
-    on_site(ONE, &[], async |site| {
+    on_site(ONE, &[("ottla.tier.delete.delay.ms", "20000")], async |site| {
         site.create(&[TIERED, EVICT_OLD]).await;
         site.write(20).await;
         site.until_evicted(16).await;
@@ -133,7 +133,7 @@ fn the_largest_retention_deletes_nothing() {
 
 #[test]
 fn the_objects_of_a_deleted_topic_go_also_after_a_restart() {
-    on_site(THREE, &[], async |site| {
+    on_site(THREE, &[("ottla.tier.delete.delay.ms", "20000")], async |site| {
         site.create(&[TIERED, EVICT_ALL]).await;
         site.write(12).await;
         site.until_evicted(12).await;

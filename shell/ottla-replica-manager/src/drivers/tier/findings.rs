@@ -26,12 +26,15 @@ impl<E: Env> TierDriver<E> {
                 rough(*age)
             )
         });
-        let refusal = if self.tiered().next().is_some() { self.tier.refusal() } else { None };
-        let age = if refusal.is_none() { age } else { None };
-        found.extend(refusal.map(|place| NodeFinding {
-            problem: "nodes have no right to the tier, so the disks may fill".to_owned(),
-            place,
-        }));
+        if self.tier.ownership.other_generation().is_some() && self.tiered().next().is_some() {
+            found.push(NodeFinding {
+                problem: format!(
+                    "{NOTE_PREFIX}deletions in the tier wait, because another cluster with this id has used it within \
+                     ottla.tier.delete.delay.ms"
+                ),
+                place: url.to_owned(),
+            });
+        }
         match (fault, age) {
             (Some(fault), age) => found.push(NodeFinding {
                 problem: "tiered storage fails, so the disks may fill".to_owned(),

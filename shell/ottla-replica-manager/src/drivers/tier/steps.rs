@@ -52,7 +52,10 @@ impl<E: Env> TierDriver<E> {
             }
             TierStep::Evict => return self.evict(log, facts.whole_start).await,
             TierStep::Delete { start, names } => {
-                if tier.renew_claim().await?.is_none() {
+                let has_claim = tier.renew_claim().await?.is_some();
+                // The renewal may have found another generation in use.
+                let has_records = names.iter().any(|name| TierObject::parse(name).is_some());
+                if !has_claim || has_records && tier.keeps_objects(partition.topic_id()) {
                     return Ok(false);
                 }
                 // Record the new log start offset first, or the next leader would report the deleted objects as lost.
@@ -82,13 +85,9 @@ impl<E: Env> TierDriver<E> {
         let objects = self.tier.of(log.id());
         let log_start = facts.local_log_start;
         let mut front = TieredPrefix { start: log.whole_start(), ..TieredPrefix::default() };
-        if log_start > 0 {
-            // A log whose topic has only just been tiered attaches even if the listing fails. Otherwise, after a restart that fixes
-            // the store's URL, the node would no longer know that this log expects no objects.
-            let listed = self.tier.list(&objects, 0).await;
-            if !facts.was_untiered {
-                listed?;
-            }
+        // A log whose topic has only just been tiered keeps its start. Objects below it can only be those of a copy of the cluster.
+        if log_start > 0 && !facts.was_untiered {
+            self.tier.list(&objects, 0).await?;
             if !objects.known.lock().catalogue.proves_start(facts) {
                 return Err(TierFault::Missing(format!(
                     "the store has no records of {id}, whose local records begin at offset {log_start}: check ottla.tier.url and \

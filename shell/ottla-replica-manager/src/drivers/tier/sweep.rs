@@ -2,8 +2,7 @@
 //! the metadata log writes a deletion mark to the bucket, and every node removes the objects of marked topics. A topic that is
 //! merely unknown keeps its objects.
 //!
-//! Each sweep also renews the node's claim, the object by which it proves that it may change the bucket. So an old copy of the
-//! node's disk, which lacks the newest claim, is soon recognized as outdated.
+//! Each sweep also renews the node's claim, an object that shows copies of this cluster that it still uses the bucket.
 
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use bytes::Bytes;
 use ottla_env::Env;
 
 use super::{RETRY_PAUSE_MAX, TierBackoff, TierDriver};
+use crate::durations::milliseconds;
 use crate::tier::{PAGE_NAMES, TierFault};
 
 impl<E: Env> TierDriver<E> {
@@ -21,12 +21,12 @@ impl<E: Env> TierDriver<E> {
         let bucket = &self.tier.bucket;
         let mut due = env.now();
         let mut retry = TierBackoff::default();
-        let mut reported = None;
         loop {
             let has_failed = bucket.fault.lock().is_some() || retry.count > 0;
             let has_news = self.registry.node_wide().deleted_topics.lock().first().is_some();
-            let has_news =
-                has_news && !self.tier.ownership.is_refused() || !self.tier.are_claims_checked();
+            let has_news = has_news
+                || !self.tier.ownership.has_claim().await
+                || !self.tier.are_claims_checked();
             if env.now() >= retry.until && (env.now() >= due || has_failed || has_news) {
                 let fault = self.sweep().await.err().map(|fault| fault.to_string());
                 let former = std::mem::replace(&mut *self.sweep_fault.lock(), fault.clone());
@@ -45,30 +45,27 @@ impl<E: Env> TierDriver<E> {
                     }
                 }
             }
-            let refusal = self.tier.refusal();
-            if let Some(why) = refusal.as_ref()
-                && refusal != reported
-            {
-                tracing::error!(
-                    "this node leaves the tier alone, and keeps its records on the disk: {why}"
-                );
-            }
-            reported = refusal;
             env.sleep(CHECK_PAUSE).await;
         }
     }
 
+    /// A node must renew its claim several times within the delay of deletions, or a copy of its cluster would take it for gone.
     fn sweep_pause(&self) -> Duration {
-        match self.tier.ownership.is_refused() {
-            true if self.tier.awaits_peers() => CHECK_PAUSE,
-            true => RETRY_PAUSE_MAX,
-            false => SWEEP_PAUSE,
+        match self.tier.bucket.config.get().ottla.tier_delete_delay_ms {
+            0 => SWEEP_PAUSE,
+            delay_ms => SWEEP_PAUSE.min(milliseconds(delay_ms / 4)),
         }
     }
 
     async fn sweep(&self) -> Result<(), TierFault> {
+        let awaits_peers = self.tier.awaits_peers().await;
         if self.tier.renew_claim().await?.is_none() {
-            return Ok(());
+            if self.tier.ownership.is_refused() && !awaits_peers {
+                self.tier.begin_generation().await?;
+            }
+            if awaits_peers || self.tier.renew_claim().await?.is_none() {
+                return Ok(());
+            }
         }
         let bucket = &self.tier.bucket;
         let root = &self.tier.root;
@@ -83,17 +80,21 @@ impl<E: Env> TierDriver<E> {
                 continue;
             }
             if !bucket.list(&format!("{root}/{id}"), None).await?.is_empty() {
-                bucket.put(&format!("{marks}/{id}"), Bytes::new()).await?;
+                bucket.put(&format!("{marks}/{id}{MARK_SUFFIX}"), Bytes::new()).await?;
             }
             deleted.lock().remove(&id);
         }
         for mark in bucket.list_all(&marks, None).await? {
-            let id = mark.name.rsplit('/').next().and_then(|id| id.parse().ok());
-            // Spare a marked topic that exists: the metadata may have been restored from a backup.
-            let Some(id) = id.filter(|id| self.registry.topic_by_id(*id).is_none()) else {
-                continue;
-            };
-            self.delete_folder(&format!("{root}/{id}")).await?;
+            let name = mark.name.rsplit('/').next().unwrap_or_default();
+            let Ok(id) = name.trim_end_matches(MARK_SUFFIX).parse() else { continue };
+            match self.tier.ownership.has_topic(id) {
+                // Another copy of this cluster has deleted the topic, so only its mark is removed.
+                Some(true) => {}
+                Some(false) if !self.tier.keeps_objects(id) => {
+                    self.delete_folder(&format!("{root}/{id}")).await?;
+                }
+                _ => continue,
+            }
             if self.tier.env.wall_ms().saturating_sub(mark.modified_ms) > MARK_KEPT_MS {
                 bucket.delete(&[mark.name]).await?;
             }
@@ -121,5 +122,8 @@ impl<E: Env> TierDriver<E> {
 
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_secs(600);
+/// Earlier releases write marks without this suffix, and ignore those with it. They would obey the mark of a copy at once, on each
+/// broker without a replica of the topic.
+const MARK_SUFFIX: &str = ".deleted";
 /// How long a deletion mark is kept, because an upload whose response was lost may take effect late.
 const MARK_KEPT_MS: i64 = 3_600_000;

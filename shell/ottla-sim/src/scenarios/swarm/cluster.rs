@@ -328,6 +328,9 @@ impl<'a> SwarmCluster<'a> {
         settings.extend(self.compaction.into_iter().flat_map(CompactionWork::settings));
         settings.extend(self.queue.iter().flat_map(|queue| queue.node_settings(self.brokers)));
         settings.extend(self.store.iter().map(|store| ("ottla.tier.url", store.url().to_owned())));
+        // A run lasts minutes, and must reach the deletions after a restart.
+        settings
+            .extend(self.store.iter().map(|_| ("ottla.tier.delete.delay.ms", "8000".to_owned())));
         let interval = self.scrub_interval.map(|interval| interval.as_millis().to_string());
         settings.extend(interval.map(|interval| ("ottla.scrub.interval.ms", interval)));
         settings.extend(self.begins_at.map(|name| ("ottla.metadata.version", name.to_owned())));
