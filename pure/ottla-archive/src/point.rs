@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use ottla_metadata::MetadataRecord;
+use ottla_protocol::private_fields::BatchPrint;
 use ottla_protocol::records::{Compression, compress, decompress};
 use ottla_protocol::{Str, Uuid};
 
@@ -38,6 +39,12 @@ pub struct BackupPoint {
     /// Set if objects of the backup have recently vanished from the store. It is saved here, so that the next backup process goes
     /// on reporting the loss.
     pub loss: Option<StoreLoss>,
+    /// The first batch of the current epoch in the source's metadata log, if the source cluster reports it.
+    pub metadata_epoch: Option<BatchPrint>,
+    /// The number of the first restore point since which some broker has always been running. 0 before release 0.6.0.
+    pub running_since: u64,
+    /// The `metadata_epoch` of each recent copy of the cluster from which the running original has taken the backup back.
+    pub refused_epochs: Vec<BatchPrint>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -229,6 +236,14 @@ impl BackupPoint {
             out.numbers(&[loss.time_ms]);
             out.bytes(loss.text.as_bytes());
         });
+        if self.running_since > 0 {
+            out.numbers(&[self.running_since.cast_signed()]);
+            for epochs in [self.metadata_epoch.as_slice(), &self.refused_epochs] {
+                out.list(epochs, |out, first| {
+                    out.numbers(&[first.offset, first.epoch.into(), first.crc.into()]);
+                });
+            }
+        }
     }
 
     fn read_additions(&mut self, input: &mut FieldReader) -> Readable<()> {
@@ -260,6 +275,18 @@ impl BackupPoint {
                 Ok(StoreLoss { time_ms: input.number()?, text: input.text()? })
             };
             self.loss = input.list(loss)?.pop();
+        }
+        if !input.0.is_empty() {
+            self.running_since = input.number()?;
+            let first = |input: &mut FieldReader| {
+                Ok(BatchPrint {
+                    offset: input.number()?,
+                    epoch: input.number()?,
+                    crc: input.number()?,
+                })
+            };
+            self.metadata_epoch = input.list(first)?.pop();
+            self.refused_epochs = input.list(first)?;
         }
         Ok(())
     }

@@ -37,6 +37,8 @@ pub(crate) struct PackCopier<E: Env> {
     pub(crate) restarted: BTreeSet<Uuid>,
     /// Whether an unfinished full copy in the store replaces a topic's chain.
     pub(crate) resumes_full_copies: bool,
+    /// A full restore point is being made.
+    pub(crate) is_full: bool,
 }
 
 pub(crate) struct TopicCopy {
@@ -117,6 +119,7 @@ impl<E: Env> PackCopier<E> {
             hole: None,
             restarted: BTreeSet::new(),
             resumes_full_copies: true,
+            is_full: false,
         }
     }
 
@@ -269,7 +272,12 @@ impl<E: Env> PackCopier<E> {
                 )));
             }
         }
-        if fresh.has_holes && !topic.is_compacted && self.hole.is_none() {
+        // A full restore point also passes the old holes that a restore or an earlier compaction has left. No records come back there.
+        if fresh.has_holes
+            && !topic.is_compacted
+            && self.hole.is_none()
+            && !(self.is_full && source::has_gap(&self.client, place).await? == Some(false))
+        {
             self.hole = Some(format!(
                 "{place} is not compacted, but lacks records at or after offset {}; if they come back, run `ottla backup create --full`",
                 fresh.span.offsets.start

@@ -14,9 +14,12 @@ use ottla_config::resolve::{Overrides, topic_key};
 use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::ResourceType;
+use ottla_protocol::RawTaggedField;
 use ottla_protocol::messages::client_quota_record::EntityData;
 use ottla_protocol::messages::{AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord};
+use ottla_protocol::private_fields::SnapshotLineage;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_raft::lineage::{self, Lineage};
 
 use crate::error::{BackupError, BackupResult};
 use crate::source::{self, SourceLayout};
@@ -73,6 +76,21 @@ pub(crate) async fn processes<E: Env>(
     };
     let answer = source::call(client, (*id, Lane::default()), &BackupCall::Processes).await?;
     Ok(answer.and_then(BrokerProcesses::decode).unwrap_or_default())
+}
+
+/// Returns the fingerprint of each epoch of the metadata log below `end`. Apache Kafka and Ottla before 0.6.0 report none.
+pub(crate) async fn lineage<E: Env>(
+    client: &Client<E>,
+    layout: &SourceLayout,
+    end: i64,
+) -> BackupResult<Lineage> {
+    let Some(id) = layout.cluster.brokers.keys().next() else { return Ok(Lineage::new()) };
+    let answer = source::call(client, (*id, Lane::default()), &BackupCall::Lineage(end)).await?;
+    let field = answer.map(|data| RawTaggedField { data, ..SnapshotLineage::field(&[]) });
+    let mut lineage = lineage::of_fields(field.as_slice());
+    // The broker may have written a snapshot with a later epoch meanwhile.
+    lineage.retain(|first| first.offset < end);
+    Ok(lineage)
 }
 
 /// Returns the ids of the brokers' data directories. Apache Kafka and Ottla 0.4.0 report none.

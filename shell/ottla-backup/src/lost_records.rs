@@ -21,11 +21,15 @@ use crate::vault::{BackupVault, PointChoice};
 
 /// Compares each topic that was copied whole again with the `earlier` restore point. The reason for the new copy does not matter: a
 /// full restore point, or one that a killed process began, may hide a truncation too.
+///
+/// A single node that goes back to older files may keep its leader epochs, and compaction removes the batches that would show the
+/// difference. So if `earlier` is known to be `of_other_history`, each compacted partition that has changed counts as a loss.
 pub(crate) async fn find<E: Env>(
     client: &Client<E>,
     copier: &PackCopier<E>,
     places: &[SourcePlace],
     earlier: &BackupPoint,
+    of_other_history: bool,
 ) -> BackupResult<Option<RecordLoss>> {
     let mut topics = Vec::new();
     for place in places {
@@ -35,12 +39,17 @@ pub(crate) async fn find<E: Env>(
         let Some(old) = chain.and_then(|old| old.partitions.get(place.index)) else { continue };
         let new = &copy.chain.partitions[place.index];
         let topic = (copy.chain.name.clone(), place.topic_id);
-        let is_deleted = old.end <= old.start.max(new.start);
-        let is_equal = old.end == new.end && old.last == new.last;
-        if is_deleted || is_equal || topics.last() == Some(&topic) {
+        if old.end <= old.start || topics.last() == Some(&topic) {
             continue;
         }
-        if new.end < old.end || is_replaced(client, place, old, copy.is_compacted).await? {
+        let is_deleted = old.end <= new.start;
+        let is_equal = old.end == new.end && old.last == new.last;
+        let is_truncated = !is_deleted
+            && !is_equal
+            && (new.end < old.end
+                || of_other_history && copy.is_compacted
+                || is_replaced(client, place, old, copy.is_compacted).await?);
+        if is_truncated || source::has_gap(client, place).await? == Some(true) {
             topics.push(topic);
         }
     }

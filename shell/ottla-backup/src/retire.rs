@@ -57,13 +57,14 @@ pub(crate) async fn expire<E: Env>(
     if !sweeps {
         return Ok(names.len());
     }
-    let mut older = Vec::new();
-    for number in pinned.range(..found.oldest.number) {
-        // A damaged one stops the sweep, because its packs may have the only copy of lost records, and nothing else tells which they are.
-        older.extend(vault.point(*number).await?);
-    }
     for number in found.oldest.number..=newest.head.number {
         if let Some(mut oldest) = vault.intact_point(number).await? {
+            let mut older = Vec::new();
+            for number in pinned.range(..number) {
+                // A damaged one stops the sweep, because its packs may have the only copy of lost records, and nothing else tells which
+                // they are.
+                older.extend(vault.point(*number).await?);
+            }
             // If its writer's clock was ahead, the packs of later topics would look older than this restore point.
             oldest.head.time_ms = oldest.head.time_ms.min(found.oldest_stored_ms);
             return Ok(names.len() + sweep(vault, gone.as_ref(), (&oldest, newest), &older).await?);

@@ -289,6 +289,16 @@ pub(crate) async fn has_all_tombstones<E: Env>(
     Ok(answer.first_chunk().is_some_and(|end| i64::from_be_bytes(*end) <= offset))
 }
 
+/// Whether the leader lacks records whose loss nobody has accepted. `None` for Apache Kafka and Ottla before 0.6.0.
+pub(crate) async fn has_gap<E: Env>(
+    client: &Client<E>,
+    place: &SourcePlace,
+) -> Result<Option<bool>> {
+    let question = BackupCall::HasGap { topic_id: place.topic_id, partition: place.index as i32 };
+    let answer = call(client, (place.leader, Lane::default()), &question).await?;
+    Ok(answer.and_then(|answer| Some(*answer.first()? != 0)))
+}
+
 /// The error for a leader that has records and sends none.
 pub(crate) fn silence(place: &SourcePlace, offset: i64) -> BackupError {
     let doing = format!("read {place} at offset {offset}");

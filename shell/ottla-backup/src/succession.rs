@@ -1,14 +1,23 @@
 //! Decides whether a cluster may add restore points (saved states of the cluster) to an existing backup, and how long they are
 //! retained.
 
+use std::collections::btree_map::Entry;
+
+use ottla_archive::chain::TopicChain;
 use ottla_archive::expiry::{self, RetentionWish};
 use ottla_archive::point::BackupPoint;
-use ottla_client::backup_call::BrokerProcesses;
+use ottla_client::Client;
+use ottla_client::backup_call::{BrokerProcess, BrokerProcesses};
 use ottla_client::cluster::Cluster;
 use ottla_env::Env;
 use ottla_protocol::Uuid;
+use ottla_raft::history::HistoryVerdict;
+use ottla_raft::lineage::{self, Lineage};
 
+use crate::copier::{PackCopier, TopicCopy};
+use crate::describe;
 use crate::error::{BackupError, BackupResult};
+use crate::source::{PlaceOffsets, SourceLayout};
 use crate::vault::{BackupVault, READS_AT_ONCE};
 
 /// Fails if the newest restore point is of another cluster.
@@ -24,7 +33,8 @@ pub(crate) fn check_cluster(
 ) -> BackupResult {
     let Some(newest) = newest else { return Ok(()) };
     let other = &newest.head.cluster_id;
-    let advice = "give each cluster a URL of its own, or restore the backup if this cluster has lost its disks";
+    let advice = "give each cluster a URL of its own, also one that was restored from this backup. If this cluster has lost its \
+                  disks and is empty, restore the backup first";
     if Some(other) != cluster.cluster_id.as_ref() {
         return Err(BackupError::Refused(format!(
             "{url} has the backup of cluster {other}, and this is cluster {}; {advice}",
@@ -43,29 +53,128 @@ pub(crate) fn check_cluster(
     Ok(())
 }
 
+/// The facts that tell a cluster from its copies.
+pub(crate) struct ClusterHistory {
+    processes: BrokerProcesses,
+    lineage: Lineage,
+}
+
+impl ClusterHistory {
+    pub(crate) async fn read<E: Env>(
+        client: &Client<E>,
+        layout: &SourceLayout,
+    ) -> BackupResult<Self> {
+        let processes = describe::processes(client, layout).await?;
+        let lineage = describe::lineage(client, layout, processes.next_offset).await?;
+        Ok(ClusterHistory { processes, lineage })
+    }
+
+    /// Writes these facts to a new restore point. `previous` is this cluster's last one.
+    pub(crate) fn describe(&self, point: &mut BackupPoint, previous: Option<&BackupPoint>) {
+        point.incarnations = self.running().map(|one| one.incarnation_id).collect();
+        point.metadata_offset = self.processes.next_offset;
+        point.metadata_epoch = self.lineage.last().copied();
+        let refused = previous.iter().flat_map(|one| &one.refused_epochs);
+        point.refused_epochs =
+            refused.filter(|one| !self.lineage.contains(one)).take(COPIES_MAX).copied().collect();
+        let previous = previous.filter(|one| one.running_since > 0 && self.was_running_at(one));
+        point.running_since = previous.map_or(point.head.number, |one| one.running_since);
+    }
+
+    fn running(&self) -> impl Iterator<Item = &BrokerProcess> {
+        self.processes.all.iter().filter(|one| !one.is_fenced)
+    }
+
+    fn was_running_at(&self, point: &BackupPoint) -> bool {
+        self.running().any(|one| point.incarnations.contains(&one.incarnation_id))
+    }
+
+    /// Whether a restore point is from this cluster's own past, as far as it tells.
+    pub(crate) fn continues(&self, point: &BackupPoint) -> bool {
+        if point.incarnations.is_empty() || self.was_running_at(point) {
+            return true;
+        }
+        // The metadata log of a single node may stand still, so that all its later restore points fit a snapshot too.
+        if point.refused_epochs.iter().any(|one| self.lineage.contains(one)) {
+            return false;
+        }
+        let end = self.processes.next_offset;
+        match lineage::compare(
+            point.metadata_epoch.as_slice(),
+            &self.lineage,
+            end,
+            point.metadata_offset,
+        ) {
+            HistoryVerdict::Same => true,
+            HistoryVerdict::Other(_) => false,
+            // In one history, a process that the restore point does not know has registered after it.
+            HistoryVerdict::Unproven => {
+                self.running().all(|one| one.epoch >= point.metadata_offset)
+            }
+        }
+    }
+}
+
 /// Fails if the newest restore point is not from this cluster's own past.
 ///
 /// A copy of a cluster's files, and a second restore of one restore point, have all ids of their original. Their restore points
-/// would mix with the original's, and a restore could bring back the records of a test. In one history, a broker's process either
-/// was registered at the newest restore point, or has registered later in the metadata log. A process that has registered earlier,
-/// and that the restore point does not know, belongs to another history.
-pub(crate) fn check_history(
-    url: &str,
+/// would mix with the original's, and a restore could bring back the records of a test. The metadata log tells them apart.
+///
+/// A snapshot of a running cluster looks like that cluster after a crash, so it may add restore points. But the cluster that has been
+/// running all along keeps the URL. In that case this returns its own last restore point, with the copy among the refused ones.
+pub(crate) async fn check_history<E: Env>(
+    vault: &BackupVault<E>,
     newest: Option<&BackupPoint>,
-    processes: &BrokerProcesses,
-) -> BackupResult {
-    let Some(newest) = newest.filter(|point| !point.incarnations.is_empty()) else { return Ok(()) };
-    let mut running = processes.all.iter().filter(|one| !one.is_fenced);
-    if running.clone().any(|one| newest.incarnations.contains(&one.incarnation_id))
-        || running.all(|one| one.epoch >= newest.metadata_offset)
-    {
-        return Ok(());
+    history: &ClusterHistory,
+) -> BackupResult<Option<BackupPoint>> {
+    let Some(newest) = newest.filter(|point| !history.continues(point)) else { return Ok(None) };
+    let mut since = newest.running_since;
+    for _ in 0..RESTARTS_MAX {
+        let before = if since > 1 { vault.intact_point(since - 1).await? } else { None };
+        let Some(mut before) = before else { break };
+        if history.was_running_at(&before) {
+            before.refused_epochs.splice(..0, newest.metadata_epoch);
+            return Ok(Some(before));
+        }
+        since = before.running_since;
     }
+    let url = vault.url();
     Err(BackupError::Refused(format!(
         "the newest point of {url} is from another copy of this cluster: one of the two was started on copied or restored files. \
          Give a copy for tests a URL of its own. If this cluster is the one to back up, stop the other's backup, and run \
          `ottla backup create --full` once"
     )))
+}
+
+/// Prepares the chains of a cluster whose copy has added the restore points after `own`. A topic in which the copy may have written or
+/// removed records is copied whole again. `ends` are this cluster's end offsets in the topics that are not compacted.
+pub(crate) fn resume_after_copy<E: Env>(
+    copier: &mut PackCopier<E>,
+    own: &BackupPoint,
+    ends: &PlaceOffsets,
+    now_ms: i64,
+) {
+    let is_same = |old: &TopicChain, new: &TopicChain| {
+        let mut pairs = old.partitions.iter().zip(&new.partitions).enumerate();
+        old.based_ms == new.based_ms
+            && old.partitions.len() == new.partitions.len()
+            && pairs.all(|(index, (before, after))| {
+                // The fetch of further records compares the last batch, and so finds the copy's own records.
+                let is_compared = ends.get(&(old.id, index)) > Some(&after.end);
+                before.start == after.start && (before.end == after.end || is_compared)
+            })
+    };
+    for (id, topic) in &mut copier.topics {
+        if own.topic_by_id(*id).is_none_or(|chain| !is_same(chain, &topic.chain)) {
+            topic.chain.partitions.clear();
+            topic.begin_anew(now_ms, CHANGED_BY_COPY);
+        }
+    }
+    for chain in &own.topics {
+        if let Entry::Vacant(entry) = copier.topics.entry(chain.id) {
+            entry.insert(TopicCopy::new(chain.clone())).begin_anew(now_ms, CHANGED_BY_COPY);
+        }
+    }
 }
 
 /// The retention for the next restore point, in milliseconds.
@@ -90,3 +199,8 @@ pub(crate) async fn retention_ms<E: Env>(
     }
     Ok(expiry::retention_ms(wish, stored_ms, history_ms))
 }
+
+/// A running cluster looks for its own restore points across so many restarts of its copy.
+const RESTARTS_MAX: usize = 8;
+const COPIES_MAX: usize = 16;
+const CHANGED_BY_COPY: &str = "a copy of the cluster has changed it in the backup";

@@ -17,7 +17,7 @@ use ottla_archive::point::{BackupPoint, PointHead, StoreLoss};
 use ottla_client::Client;
 use ottla_client::backup_call::BACKUP_LOSS_SHOWN_FOR;
 use ottla_client::copying::description::{DescribedSettings, LeavingReplicas};
-use ottla_env::Env;
+use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 
 use crate::copier::{CopyGoal, PackCopier, TopicCopy};
@@ -28,16 +28,20 @@ use crate::pins::record_losses;
 use crate::progress::BackupProgress;
 use crate::review::review;
 use crate::source::{self, EARLIEST, LATEST, SourceLayout, SourcePlace};
+use crate::succession::ClusterHistory;
 use crate::totals::{missed_text, totals};
 use crate::vault::BackupVault;
 use crate::{describe, merge, missing_packs, retire, succession};
 
+mod copies;
 mod failures;
 
 #[derive(Debug, Clone)]
 pub struct BackupOptions {
     /// The age at which restore points expire.
     pub keep: RetentionWish,
+    /// The writer lowers the retention only after it has run for this long.
+    pub shortens_after: Duration,
     /// The memory for records on their way to the store.
     pub memory_bytes: usize,
     /// The first restore point copies every topic again, and so needs no earlier pack.
@@ -51,6 +55,7 @@ pub struct BackupWriter<E: Env> {
     pub(crate) vault: BackupVault<E>,
     pub(crate) options: BackupOptions,
     progress: BackupProgress,
+    began: MonoTime,
     /// The state that was read from the store or built since. It is `None` at first and after a failure.
     session: Option<WriterSession<E>>,
     /// The highest number of a restore point that this writer has seen.
@@ -91,6 +96,7 @@ impl Default for BackupOptions {
     fn default() -> BackupOptions {
         BackupOptions {
             keep: RetentionWish::Unchanged,
+            shortens_after: Duration::ZERO,
             memory_bytes: 128 << 20,
             is_full: false,
             patience: Duration::from_secs(30),
@@ -101,6 +107,7 @@ impl Default for BackupOptions {
 impl<E: Env> BackupWriter<E> {
     pub fn new(client: Client<E>, vault: BackupVault<E>, options: BackupOptions) -> Self {
         BackupWriter {
+            began: vault.env.now(),
             client,
             vault,
             options,
@@ -135,11 +142,12 @@ impl<E: Env> BackupWriter<E> {
         }
     }
 
-    /// What the cluster has lost, or else what the store has lost recently.
+    /// What the cluster has lost, and what the store has lost recently.
     pub(crate) fn recent_loss(&self) -> Option<String> {
         let session = self.session.as_ref()?;
         let of_store = self.loss_in(session.newest.as_ref()).map(|loss| loss.text.to_string());
-        session.record_losses.first().map(loss_advice).or(of_store)
+        let losses = session.record_losses.first().map(loss_advice).into_iter().chain(of_store);
+        losses.reduce(|first, second| format!("{first}; also, {second}"))
     }
 
     fn loss_in(&self, point: Option<&BackupPoint>) -> Option<StoreLoss> {
@@ -219,6 +227,7 @@ impl<E: Env> BackupWriter<E> {
         for chain in newest.iter().flat_map(|point| &point.topics) {
             let mut chain = chain.clone();
             if self.options.is_full {
+                chain.partitions.clear();
                 chain.begin_anew(self.vault.env.wall_ms());
             }
             copier.topics.insert(chain.id, TopicCopy::new(chain));
@@ -257,13 +266,19 @@ impl<E: Env> BackupWriter<E> {
     }
 
     async fn expiry_check(&self, newest: Option<&BackupPoint>) -> BackupResult<ExpiryCheck> {
-        let keep_ms = succession::retention_ms(&self.vault, newest, self.options.keep).await?;
+        let is_early = self.vault.env.now().since(self.began) < self.options.shortens_after;
+        let wish = match self.options.keep {
+            RetentionWish::Exactly(ms) if is_early => RetentionWish::AtLeast(ms),
+            wish => wish,
+        };
+        let keep_ms = succession::retention_ms(&self.vault, newest, wish).await?;
         let is_shortened = newest.and_then(|point| point.head.keep_ms) > Some(keep_ms);
         Ok(ExpiryCheck { now_ms: self.vault.env.wall_ms(), keep_ms, is_shortened })
     }
 
     async fn add_point(&self, session: &mut WriterSession<E>) -> BackupResult<CreatedPoint> {
         session.is_point_sent = false;
+        session.copier.is_full = self.options.is_full;
         self.replace_lost_packs(session).await?;
         if !session.record_losses.is_empty() {
             session.record_losses = record_losses(&self.vault).await?;
@@ -370,7 +385,7 @@ impl<E: Env> BackupWriter<E> {
         session: &mut WriterSession<E>,
     ) -> BackupResult<(BackupPoint, Duration)> {
         let mut rounds = 0;
-        let (layout, places, directories, processes) = loop {
+        let (layout, places, directories, history) = loop {
             let layout = SourceLayout::read(&self.client).await?;
             let directories = describe::directories(&self.client, &layout).await?;
             succession::check_cluster(
@@ -379,17 +394,14 @@ impl<E: Env> BackupWriter<E> {
                 &layout.cluster,
                 &directories,
             )?;
-            let processes = describe::processes(&self.client, &layout).await?;
-            // A full restore point shares no pack with earlier ones, and is the operator's way to choose this cluster.
-            if !self.options.is_full {
-                succession::check_history(self.vault.url(), session.newest.as_ref(), &processes)?;
-            }
+            let history = ClusterHistory::read(&self.client, &layout).await?;
             let places = layout.select(|topic| topic != TRANSACTIONS_TOPIC);
+            self.check_history(session, &history, &layout).await?;
             rounds += 1;
             if self.catch_up(session, &layout, &places).await? < CAUGHT_UP_BYTES
                 || rounds == ROUNDS_MAX
             {
-                break (layout, places, directories, processes);
+                break (layout, places, directories, history);
             }
         };
         let cut = session.finder.find(&self.client, &layout).await?;
@@ -410,15 +422,19 @@ impl<E: Env> BackupWriter<E> {
         let topics = self.finish_chains(session, &layout, &cut).await?;
         // The pin is written first, so that no restore point lacks records without it.
         if let Some(earlier) = &session.newest
-            && let Some(loss) =
-                lost_records::find(&self.client, &session.copier, &places, earlier).await?
+            && let Some(loss) = lost_records::find(
+                &self.client,
+                &session.copier,
+                &places,
+                earlier,
+                !history.continues(earlier),
+            )
+            .await?
         {
             self.vault.put(&PointPin::Loss(loss.point).name(), loss.encode()).await?;
             session.record_losses.push(loss);
         }
         let mut point = BackupPoint { topics, settings, directories, ..BackupPoint::default() };
-        point.incarnations = processes.all.iter().map(|one| one.incarnation_id).collect();
-        point.metadata_offset = processes.next_offset;
         describe::mark_node_defaults(&mut point);
         point.head = PointHead {
             number: session.last_number + 1,
@@ -428,6 +444,7 @@ impl<E: Env> BackupWriter<E> {
             has_all_settings,
             ..totals(&point, session.newest.as_ref())
         };
+        history.describe(&mut point, session.newest.as_ref());
         Ok((point, cut.pause))
     }
 

@@ -38,9 +38,13 @@ pub enum BackupCall {
     FullPoint { url: Str, after: u64 },
     /// Asks for the [`BrokerProcesses`].
     Processes,
+    /// Asks for the lineage of the metadata log below this offset, in the form that the header of a snapshot has.
+    Lineage(i64),
     /// Asks for the offset (int64) from which on the broker's replica of a compacted partition has all tombstones and transaction
     /// markers. The response is empty if the broker has no such replica.
     PurgedEnd { topic_id: Uuid, partition: i32 },
+    /// Asks whether (int8) the broker's replica lacks records whose loss nobody has accepted. The response is empty without a replica.
+    HasGap { topic_id: Uuid, partition: i32 },
 }
 
 /// The registered processes of all brokers, in one broker's metadata.
@@ -173,8 +177,17 @@ impl BackupCall {
             }
             BackupCall::Directories => out.put_i8(3),
             BackupCall::Processes => out.put_i8(5),
+            BackupCall::Lineage(end) => {
+                out.put_i8(7);
+                out.put_i64(*end);
+            }
             BackupCall::PurgedEnd { topic_id, partition } => {
                 out.put_i8(6);
+                out.put_slice(&topic_id.0);
+                out.put_i32(*partition);
+            }
+            BackupCall::HasGap { topic_id, partition } => {
+                out.put_i8(8);
                 out.put_slice(&topic_id.0);
                 out.put_i32(*partition);
             }
@@ -226,6 +239,11 @@ impl BackupCall {
             }),
             5 => Some(BackupCall::Processes),
             6 => Some(BackupCall::PurgedEnd {
+                topic_id: input.uuid("topic id")?,
+                partition: input.i32("partition")?,
+            }),
+            7 => Some(BackupCall::Lineage(input.i64("end")?)),
+            8 => Some(BackupCall::HasGap {
                 topic_id: input.uuid("topic id")?,
                 partition: input.i32("partition")?,
             }),

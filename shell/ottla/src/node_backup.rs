@@ -55,7 +55,9 @@ impl NodeBackup {
         let usual = BackupOptions::default();
         // The backup may use an eighth of the node's memory budget: half of the quarter that `memory_bytes` returns.
         let memory_bytes = (broker.callers().memory_bytes() / 2).min(usual.memory_bytes);
-        let options = BackupOptions { keep, memory_bytes, ..usual };
+        // This node may be a copy for a test, whose shorter retention must not expire the restore points of its original.
+        let shortens_after = Duration::from_secs(12 * 3600);
+        let options = BackupOptions { keep, shortens_after, memory_bytes, ..usual };
         let mut schedule = BackupSchedule::new(BackupWriter::new(client, vault, options));
         RunningBackup(env.spawn_dedicated("ottla-backup", async move {
             let report_created = |created: &ottla_backup::CreatedPoint| {

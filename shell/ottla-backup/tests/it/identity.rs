@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use ottla_archive::expiry::RetentionWish;
 use ottla_archive::point::BackupPoint;
 use ottla_backup::{BackupError, BackupOptions, BackupSchedule, PointChoice, RestoreTopic};
+use ottla_client::TopicPartition;
 use ottla_env::Env;
 use ottla_env::sim::LossPlan;
 use ottla_env::store::Store;
@@ -107,6 +109,10 @@ fn a_copy_of_the_files_adds_no_point_until_a_full_point_chooses_it() {
         site.sim.kill("s0");
         let copy = site.sibling("copy", 1);
         copy.start().await;
+        for _ in 0..3 {
+            site.sim.kill("copy0");
+            copy.restart(0).await;
+        }
         copy.start_schedule(Duration::from_secs(2));
         site.sim.sleep(Duration::from_secs(10)).await;
         let problems = copy.admin().cluster_status().await.unwrap().problems();
@@ -115,6 +121,41 @@ fn a_copy_of_the_files_adds_no_point_until_a_full_point_chooses_it() {
         assert_eq!(BackupSchedule::new(writer).once().await.unwrap().head.number, 2);
         site.until_points(4).await;
         assert_eq!(copy.admin().cluster_status().await.unwrap().problems(), []);
+    });
+}
+
+#[test]
+fn a_running_cluster_keeps_its_url_and_its_records_beside_a_snapshot() {
+    run(7, 1, async |site| {
+        let topics = ["deleted", "emptied", "extended"];
+        for topic in topics {
+            site.write(topic, 0..5).await;
+        }
+        site.back_up().await;
+        site.sim.node_on("copy0", site.sim.disk("s0").after(&LossPlan::kill()));
+        let copy = site.sibling("copy", 1);
+        copy.start().await;
+        copy.admin().delete_topic(&"deleted".into()).await.unwrap();
+        copy.admin().delete_records(&TopicPartition::new("emptied", 0), -1).await.unwrap();
+        copy.write("extended", 100..103).await;
+        let brief = BackupOptions {
+            keep: RetentionWish::Exactly(1),
+            shortens_after: Duration::from_secs(3600),
+            ..options()
+        };
+        copy.writer_on(&site.env, brief).create().await.unwrap();
+        site.write("extended", 5..8).await;
+        let created = site.writer_on(&site.env, options()).create().await.unwrap();
+        assert_eq!((created.head.number, created.fault), (3, None));
+        let refusal = copy.writer_on(&site.env, options()).create().await.unwrap_err();
+        assert!(refusal.to_string().contains("another copy of this cluster"), "{refusal}");
+        let full = BackupOptions { is_full: true, ..options() };
+        assert!(copy.writer_on(&site.env, full).create().await.unwrap().fault.is_some());
+        assert_eq!(site.writer_on(&site.env, options()).create().await.unwrap().fault, None);
+        let back = site.restored("back", 1, PointChoice::Newest).await;
+        for topic in topics {
+            assert_eq!(back.numbers(topic).await, site.numbers(topic).await, "{topic}");
+        }
     });
 }
 

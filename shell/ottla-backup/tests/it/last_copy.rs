@@ -118,6 +118,55 @@ fn the_packs_of_a_pinned_point_stay_while_it_cannot_be_read() {
 }
 
 #[test]
+fn a_full_point_over_a_gap_keeps_the_point_before_it() {
+    run(9, 1, async |site| {
+        site.create("t", 1, &[("internal.segment.bytes", "2000")]).await;
+        for number in 0..15 {
+            site.write("t", number..number + 1).await;
+            site.sim.sleep(Duration::from_secs(1)).await;
+        }
+        site.back_up().await;
+        // The restart writes the segments and a checkpoint.
+        site.sim.kill("s0");
+        site.restart(0).await;
+        site.sim.sleep(Duration::from_secs(120)).await;
+        site.sim.kill("s0");
+        let segment = std::path::Path::new("/data/t-0/00000000000000000005.log");
+        let disk = site.sim.disk("s0").after(&LossPlan::kill());
+        ottla_env::Disk::remove_file(&disk, segment).unwrap();
+        site.sim.node_on("back0", disk);
+        let back = site.sibling("back", 1);
+        back.start().await;
+        let created = create(&back, BackupOptions { is_full: true, ..options() }).await.unwrap();
+        assert!(created.fault.unwrap().contains("point 1 is the last that has them"));
+    });
+}
+
+#[test]
+fn a_compacted_topic_gets_no_record_of_a_snapshot() {
+    run(10, 1, async |site| {
+        site.create("t", 1, &COMPACTED).await;
+        site.write("t", 0..1).await;
+        site.back_up().await;
+        site.sim.node_on("copy0", site.sim.disk("s0").after(&LossPlan::kill()));
+        let copy = site.sibling("copy", 1);
+        copy.start().await;
+        copy.write("t", 99..100).await;
+        copy.back_up().await;
+        for number in [7, 7, 8] {
+            site.sim.sleep(Duration::from_secs(1)).await;
+            site.write("t", number..number + 1).await;
+        }
+        site.until_compacted("t", 3).await;
+        site.back_up().await;
+        assert_eq!(
+            site.restored("back", 1, PointChoice::Newest).await.numbers("t").await,
+            [0, 7, 8]
+        );
+    });
+}
+
+#[test]
 fn compaction_does_not_hide_a_loss() {
     run(8, 1, async |site| {
         site.create("t", 1, &COMPACTED).await;

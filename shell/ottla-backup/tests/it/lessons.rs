@@ -125,6 +125,8 @@ fn a_hole_in_a_topic_that_is_not_compacted_is_reported_once() {
         let fault = writer.create().await.unwrap().fault.unwrap();
         assert!(fault.starts_with("t-0 is not compacted, but lacks records"), "{fault}");
         assert_eq!(writer.create().await.unwrap().fault, None);
+        let full = ottla_backup::BackupOptions { is_full: true, ..options() };
+        assert_eq!(site.writer_on(&site.env, full).create().await.unwrap().fault, None);
     });
 }
 

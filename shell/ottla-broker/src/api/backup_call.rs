@@ -7,6 +7,7 @@ use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, ResourceType};
 use ottla_metadata::{MetadataRecord, snapshot};
 use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use ottla_protocol::private_fields::SnapshotLineage;
 use ottla_protocol::{ApiKey, ErrorCode, RawTaggedField};
 
 use super::access::RequestAccess;
@@ -57,10 +58,19 @@ pub(super) async fn answer<E: Env>(
             });
             BrokerProcesses { next_offset: image.next_offset, all: all.collect() }.encode()
         }
+        BackupCall::Lineage(end) => {
+            let lineage = node.raft.lineage(end.min(node.metadata.image().next_offset)).await;
+            SnapshotLineage::field(&lineage).data
+        }
         BackupCall::PurgedEnd { topic_id, partition } => {
             let topic = node.partitions.topic_by_id(topic_id);
             let end = topic.and_then(|topic| topic.partition(partition)?.log.purged_end());
             end.into_iter().flat_map(i64::to_be_bytes).collect()
+        }
+        BackupCall::HasGap { topic_id, partition } => {
+            let topic = node.partitions.topic_by_id(topic_id);
+            let gaps = topic.and_then(|topic| Some(topic.partition(partition)?.log.gaps()));
+            gaps.into_iter().map(|gaps| u8::from(gaps.iter().any(|gap| !gap.is_accepted))).collect()
         }
         BackupCall::FullPoint { url, after } => {
             node.backups.request_full_point(&url, after, node.env.now()).encode()

@@ -15,6 +15,11 @@ use super::history::UnreadHistory;
 const HEAD_BYTES: i32 = 256 << 10;
 
 impl<E: Env> RaftDriver<E> {
+    /// The lineage of the committed records below `end`, for a backup. It is empty if it cannot be read.
+    pub async fn lineage(&self, end: i64) -> Lineage {
+        self.lineage_below(end).await.ok().flatten().unwrap_or_default()
+    }
+
     /// The lineage of the committed records below `end`. `None` if a part of it is gone or damaged.
     pub(super) async fn lineage_below(&self, end: i64) -> Result<Option<Lineage>, UnreadHistory> {
         let log = self.core.lock().raft.log().clone();
