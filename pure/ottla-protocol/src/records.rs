@@ -9,6 +9,7 @@ mod varint;
 mod header;
 mod batches;
 mod record;
+mod fingerprint;
 mod builder;
 mod skim;
 mod excerpt;
@@ -24,6 +25,7 @@ pub use builder::{BatchBuilder, BatchOptions};
 pub use compression::{Compression, Unpacker, compress, decompress};
 pub use crc::{crc32, crc32c};
 pub use excerpt::excerpt;
+pub use fingerprint::RecordFingerprint;
 pub use header::{
     BATCH_HEADER_SIZE, BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE,
     set_base_offset, set_leader_epoch, set_max_timestamp, verify_crc,

@@ -12,6 +12,8 @@ use crate::reading::{LogReading, UNPACKED_BYTES_MAX};
 
 /// The prefix of the names of Kafka's dead-letter headers.
 const PREFIX: &[u8] = b"__dlq.errors.";
+/// The header that Ottla adds to a dead letter without a key and a value.
+const FINGERPRINT: &[u8] = b"__dlq.errors.fingerprint";
 /// Upper bounds for the encoding overhead of a record (lengths, timestamp and offset), and (next constant) of a header.
 const RECORD_OVERHEAD: usize = 40;
 const HEADER_OVERHEAD: usize = 10;
@@ -51,6 +53,8 @@ pub struct DeadLetterBatch {
     /// The timestamp of the dead letters, which is the current wall-clock time. If they had the timestamps of the original records,
     /// retention might delete them at once.
     pub timestamp: i64,
+    /// Otherwise a dead letter has only the fingerprint of its record.
+    pub copies_records: bool,
     pub keeps_headers: bool,
     /// The log start offset of the source partition. A batch may begin below it, but the records below it count as deleted, so no
     /// dead letter copies them.
@@ -130,10 +134,18 @@ impl DeadLetterBatch {
             ("__dlq.errors.delivery.count", &numbers[2]),
             ("__dlq.errors.message", range.cause.message()),
         ];
-        let own = record.filter(|_| self.keeps_headers).into_iter().flat_map(RecordRef::headers);
+        let copy = if self.copies_records { record } else { None };
+        let own = copy.filter(|_| self.keeps_headers).into_iter().flat_map(RecordRef::headers);
         let mut headers: Vec<_> = own.filter(|(name, _)| !name.starts_with(PREFIX)).collect();
         headers.extend(added.map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))));
-        let (key, value) = record.map_or((None, None), |record| (record.key, record.value));
+        let (key, value) = copy.map_or((None, None), |record| (record.key, record.value));
+        // A redrive must read such a record from its topic, where another record may have its offset by then.
+        let fingerprint = match record {
+            _ if key.is_some() || value.is_some() => None,
+            Some(record) => Some(record.fingerprint().to_string()),
+            None => (offset < self.log_start).then(|| "none".to_owned()),
+        };
+        headers.extend(fingerprint.iter().map(|text| (FINGERPRINT, Some(text.as_bytes()))));
         let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let in_headers =
             headers.iter().map(|(name, text)| HEADER_OVERHEAD + name.len() + length(*text));

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
-use ottla_protocol::records::TimestampType;
+use ottla_protocol::records::{RecordFingerprint, TimestampType};
 use tokio::sync::{Notify, mpsc};
 
 use crate::assignor::Assignor;
@@ -116,6 +116,19 @@ pub struct ConsumedRecord {
     pub value: Option<Bytes>,
     /// Names and values, in order. A name may occur more than once.
     pub headers: Vec<(Str, Option<Bytes>)>,
+}
+
+impl ConsumedRecord {
+    /// Tells this record from others that have had its offset, before a restore or an unclean election.
+    #[doc(hidden)]
+    pub fn fingerprint(&self) -> RecordFingerprint {
+        RecordFingerprint::new(
+            self.timestamp,
+            self.key.as_deref(),
+            self.value.as_deref(),
+            &self.headers,
+        )
+    }
 }
 
 /// Reads records from one cluster.

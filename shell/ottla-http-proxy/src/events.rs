@@ -26,6 +26,8 @@ mod tail;
 
 mod backlog;
 
+mod truncation;
+
 mod start;
 
 mod stream;

@@ -13,7 +13,6 @@ use ottla_client::copying::description::{
 use ottla_client::copying::walk::{RecordWalk, first_record, leader, offsets};
 use ottla_client::{Client, Isolation, Lane, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
@@ -21,8 +20,8 @@ use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
 use crate::context::MirrorContext;
 use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
-use crate::foreign::ForeignOffsets;
 use crate::offset_map::OffsetMap;
+use crate::other_writers::{WriterCheck, copy_again};
 use crate::report::MirrorVerdict::{self, Differs, Fault};
 use crate::report::{MirrorLine, counted};
 use crate::route::CopyRoute;
@@ -64,16 +63,34 @@ pub(crate) async fn audit<E: Env>(context: &MirrorContext<E>) -> MirrorResult<Ve
             let logs = (&in_source, &in_target);
             found.extend(missing_copies(context, (route, map), logs, &settings).await?);
             if let Some(log) = in_target.get(&route.target) {
-                let earlier = earlier_records(&context.target, route, map, log, is_compacted).await;
-                found.extend(earlier.unwrap_or_else(|error| {
-                    // A mirror needs no right to read its copies, and the earlier offsets may be only its own aborted ones.
-                    let is_denied = error.code() == Some(ErrorCode::TopicAuthorizationFailed);
-                    let detail = format!("{} may have records twice: {error}", route.target);
-                    Some((if is_denied { Differs } else { Fault }, detail))
-                }));
+                let check = WriterCheck {
+                    context,
+                    route,
+                    map,
+                    foreign,
+                    log,
+                    in_source: &in_source,
+                    is_compacted,
+                };
+                found.extend(check.verdicts().await);
             }
-            let others = later_records(&context.target, (route, map, foreign), &in_target).await;
-            found.extend(others.map(|detail| (Differs, detail)));
+        }
+        // The mirror has written nothing to the partitions that only the copy has.
+        for target in partitions(copy).filter(|one| original.partition(one.partition).is_none()) {
+            let Some(log) = in_target.get(&target) else { continue };
+            let source = TopicPartition::new(&original.name, target.partition);
+            let route = &CopyRoute { source, target, ..copied[name][0].0.clone() };
+            let (map, foreign) = &Default::default();
+            let check = WriterCheck {
+                context,
+                route,
+                map,
+                foreign,
+                log,
+                in_source: &in_source,
+                is_compacted,
+            };
+            found.extend(check.verdicts().await);
         }
         let has_same_records = found.is_empty();
         match &sides {
@@ -158,6 +175,17 @@ pub(crate) async fn missing_copies<E: Env>(
         );
         return Ok(Some((Fault, fault)));
     }
+    // A restore of the source may bring back records that are older than all copies.
+    let before_copies = source.start..map.first_source().unwrap_or(source.start);
+    if context.options.until_caught_up
+        && let Some(offset) =
+            first_record(&context.source, &route.source, before_copies).await.map_err(Source)?
+    {
+        return Ok(Some((
+            Fault,
+            format!("the target lacks the record at offset {offset} of {}; {advice}", route.source),
+        )));
+    }
     let limit = |key: &str| {
         let value = copy.values.get(key).and_then(|text| text.parse::<i64>().ok());
         value.filter(|value| *value >= 0 && copy.has_policy("delete"))
@@ -177,12 +205,8 @@ pub(crate) async fn missing_copies<E: Env>(
                 route.source
             );
             let is_explained = match limit("retention.bytes") {
-                // A running mirror repeats this check, and cannot afford to read the log each time.
                 Some(bytes) if !target.is_empty() => {
-                    !context.options.until_caught_up
-                        || is_near_limit(&context.target, &route.target, target, bytes)
-                            .await
-                            .map_err(Target)?
+                    is_near_limit(context, &route.target, target, bytes).await.map_err(Target)?
                 }
                 _ => false,
             };
@@ -205,11 +229,12 @@ pub(crate) async fn missing_copies<E: Env>(
 /// Whether a log is large enough that `retention.bytes` may have removed records from it. Retention never leaves less than the limit.
 /// Half of it is enough here, because the log may change meanwhile.
 async fn is_near_limit<E: Env>(
-    target: &Client<E>,
+    context: &MirrorContext<E>,
     copy: &TopicPartition,
     log: &Range<i64>,
     limit_bytes: i64,
 ) -> Result<bool> {
+    let target = &context.target;
     let enough = limit_bytes / 2;
     let topic = DescribableLogDirTopic {
         topic: copy.topic.clone(),
@@ -226,96 +251,19 @@ async fn is_near_limit<E: Env>(
         return Ok(true);
     }
     // The answer lacks the bytes in the tier, and is empty for a user who may not describe the cluster.
+    // A running mirror repeats this check, so it reads only a little, and needs no right to do so.
+    let is_repeated = !context.options.until_caught_up;
+    let enough = if is_repeated { enough.min(REPEATED_READ_BYTES) } else { enough };
     let mut walk = RecordWalk::new(target, copy, log.clone());
-    while (walk.fetched_bytes as i64) < enough && walk.next().await?.is_some() {}
+    while (walk.fetched_bytes as i64) < enough {
+        match walk.next().await {
+            Ok(Some(_)) => {}
+            Ok(None) => break,
+            Err(error) if is_repeated && !error.is_retriable() => return Ok(true),
+            Err(error) => return Err(error),
+        }
+    }
     Ok(walk.fetched_bytes as i64 >= enough)
-}
-
-/// Returns a message if the target has records before the mirror's first copy. That is a fault if they are copies of the same records,
-/// unless compaction removes them again.
-async fn earlier_records<E: Env>(
-    target: &Client<E>,
-    route: &CopyRoute,
-    map: &OffsetMap,
-    log: &Range<i64>,
-    is_compacted: bool,
-) -> Result<Option<(MirrorVerdict, String)>> {
-    let copy = &route.target;
-    let first = map.first_target().unwrap_or(log.end);
-    let earlier = log.start..first.min(log.end);
-    let own = first..log.end;
-    if first_record(target, copy, earlier.clone()).await?.is_none() {
-        return Ok(None);
-    }
-    // Retention may have removed the start of either copy, so look for the first record of each in the other.
-    for (one, other) in [(&earlier, &own), (&own, &earlier)] {
-        if !is_compacted
-            && let Some((first, second)) = repeated_start(target, copy, one, other).await?
-        {
-            let advice = copy_again(route);
-            let fault = format!(
-                "{copy} has records twice, from offset {first} and from offset {second} on. Save those that only the target has, \
-                 as after a failover or a restore of the source. Then {advice}"
-            );
-            return Ok(Some((Fault, fault)));
-        }
-    }
-    let detail = format!("{copy} has records of another writer before this mirror's first copy");
-    Ok(Some((Differs, detail)))
-}
-
-/// If the first record in `one` range of offsets is in the `other` range too, returns both of its offsets.
-async fn repeated_start<E: Env>(
-    target: &Client<E>,
-    copy: &TopicPartition,
-    one: &Range<i64>,
-    other: &Range<i64>,
-) -> Result<Option<(i64, i64)>> {
-    let Some(first) = RecordWalk::new(target, copy, one.clone()).next().await? else {
-        return Ok(None);
-    };
-    let mut walk = RecordWalk::new(target, copy, other.clone());
-    while let Some(record) = walk.next().await? {
-        if record.timestamp == first.timestamp
-            && record.key == first.key
-            && record.value == first.value
-        {
-            return Ok(Some((first.offset, record.offset)));
-        }
-    }
-    Ok(None)
-}
-
-fn copy_again(route: &CopyRoute) -> String {
-    format!("delete topic \"{}\" in the target, and the mirror copies it again", route.target.topic)
-}
-
-/// Returns a message if another producer has written records among or after the copied ones, as a test after a trial run does.
-async fn later_records<E: Env>(
-    target: &Client<E>,
-    (route, map, foreign): (&CopyRoute, &OffsetMap, &ForeignOffsets),
-    in_target: &PartitionLogs,
-) -> Option<String> {
-    let copy = &route.target;
-    let log = in_target.get(&route.target)?;
-    let mut gaps = foreign.within(&(map.first_target()?.max(log.start)..log.end));
-    // The marker of the last transaction follows the last copy.
-    let tail = map.last()?.target_end().max(log.start)..log.end;
-    gaps.extend((log.end > map.last()?.target_end() + 1).then_some(tail));
-    for gap in gaps {
-        match first_record(target, copy, gap).await {
-            Ok(None) => {}
-            Ok(Some(_)) => {
-                return Some(format!(
-                    "{copy} has records of another writer after this mirror's first copy"
-                ));
-            }
-            Err(error) => {
-                return Some(format!("{copy} may have records of another writer: {error}"));
-            }
-        }
-    }
-    None
 }
 
 /// The offsets that each partition has, from its log start offset to its high watermark.
@@ -331,3 +279,5 @@ pub(crate) async fn logs<E: Env>(client: &Client<E>, topics: &[&Topic]) -> Resul
 pub(crate) fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
     topic.partitions.iter().map(|one| TopicPartition::new(&topic.name, one.index))
 }
+
+const REPEATED_READ_BYTES: i64 = 4 << 20;

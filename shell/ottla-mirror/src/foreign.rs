@@ -16,6 +16,13 @@ pub(crate) struct ForeignOffsets {
     known: Option<(i64, i64)>,
     /// Gaps that have not been read yet, and so may hold records of other writers. Most hold only aborted copies.
     doubtful: Vec<(i64, i64)>,
+    /// Set if the source topic was restored: the former copies after the last one that the restore has brought back. A group may skip
+    /// them, like all records that the source has lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unrestored: Option<(i64, i64)>,
+    /// The copies of the records that the last truncation of the source has removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) truncated: Option<(i64, i64)>,
 }
 
 impl ForeignOffsets {
@@ -68,7 +75,7 @@ impl ForeignOffsets {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.known.is_none() && self.doubtful.is_empty()
+        *self == ForeignOffsets::default()
     }
 }
 

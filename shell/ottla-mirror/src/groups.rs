@@ -213,7 +213,15 @@ impl GroupTranslator {
         };
         // Go on after this failure: share consumers without their settings do less harm than without their offsets.
         let configured: MirrorResult<_> = configured.await;
-        let mut moves = self.moves(context, group, &places).await?;
+        // The start offset that the source reports for a share group may lag behind the exact one, which a one-off mirror has set.
+        // Moving the group back would run its finished jobs again.
+        if group.is_share
+            && !is_last
+            && places.iter().any(|one| self.is_behind_note(&group.name, one))
+        {
+            group.advance_to_unfinished(context, &mut offsets).await.map_err(Source)?;
+        }
+        let mut moves = self.moves(context, group, &self::places(context, &offsets)).await?;
         if !moves.offsets.is_empty() {
             group.set_offsets(&context.target, &moves.offsets).await.map_err(Target)?;
             let entries = self.entries(&group.name, &moves);
@@ -320,6 +328,14 @@ impl GroupTranslator {
             }
         }
         Ok(Some((wanted, place.metadata.clone())))
+    }
+
+    /// Whether the group's offset in the source is lower than the one that a mirror has translated last.
+    fn is_behind_note(&self, group: &Str, place: &GroupPlace) -> bool {
+        let at = &place.route.target;
+        self.noted(group, &at.topic)
+            .get(&at.partition)
+            .is_some_and(|(origin, _)| place.offset < *origin)
     }
 
     fn noted(&self, group: &Str, topic: &Str) -> NotedOffsets {

@@ -75,6 +75,11 @@ impl OffsetMap {
         self.0.iter().map(|run| run.target_end()).collect()
     }
 
+    /// The source's offset of the first copied record.
+    pub(crate) fn first_source(&self) -> Option<i64> {
+        self.0.first().map(|run| run.source)
+    }
+
     /// The target's offset of the first copy.
     pub(crate) fn first_target(&self) -> Option<i64> {
         self.0.first().map(|run| run.target)

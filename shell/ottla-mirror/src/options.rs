@@ -28,6 +28,8 @@ pub struct MirrorOptions {
     pub without_schemas: bool,
     /// Changes no setting of an existing topic, and copies to it even if it retains less data than the source.
     pub keeps_settings: bool,
+    /// Records of other writers in the target's topics do not fail a one-off mirror.
+    pub allows_other_writers: bool,
     pub with_acls: bool,
     pub with_quotas: bool,
     /// The node that runs the mirror. Such a mirror stands by while another instance has its name.
@@ -42,7 +44,36 @@ pub struct NameChoice {
     excluded: Vec<(NamePattern, String)>,
 }
 
+/// The most lasting way in which a mirror of one name has ever run. It tells a standby from the target of a migration.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    serde::Serialize,
+    serde::Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum MirrorRole {
+    #[default]
+    OneOff,
+    Continuous,
+    InNode,
+}
+
 impl MirrorOptions {
+    pub(crate) fn role(&self) -> MirrorRole {
+        match (self.until_caught_up, self.never_gives_up) {
+            (true, _) => MirrorRole::OneOff,
+            (false, false) => MirrorRole::Continuous,
+            (false, true) => MirrorRole::InNode,
+        }
+    }
+
     /// # Errors
     /// If the name or the prefix cannot be a part of a topic's name, or the replication factor is 0.
     pub fn check(&self) -> Result<(), String> {

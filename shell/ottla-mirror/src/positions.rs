@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::foreign::ForeignOffsets;
 use crate::offset_map::{OffsetMap, OffsetRun};
 use crate::progress::CommittedCopy;
-use crate::repack::SourcePosition;
+use crate::repack::{FormerCopies, SourcePosition};
 use crate::route::CopyRoute;
 use crate::state_topic::StateEntry;
 
@@ -93,16 +93,46 @@ impl PositionBook {
         };
         if let Some((side, topic)) = recreated.filter(|_| route.source.partition == 0) {
             tracing::warn!(
-                "topic \"{topic}\" was deleted and created again in the {side}; the mirror copies from the beginning"
+                "topic \"{topic}\" was deleted and created again in the {side}; the mirror reads it from the beginning"
             );
         }
-        let position = SourcePosition::UNKNOWN;
+        let position =
+            SourcePosition { former: self.former_copies(route), ..SourcePosition::UNKNOWN };
         let foreign = ForeignOffsets::default();
         let saved = SavedPosition { target_id, position, last: None, written_to: None, foreign };
         let copy = PartitionCopy::new(saved, OffsetMap::default(), true);
         let shown = copy.shown();
         self.copies.insert(key, copy);
         (position, shown)
+    }
+
+    fn former_copies(&self, route: &CopyRoute) -> Option<FormerCopies> {
+        let all = || self.predecessors(route);
+        Some(FormerCopies {
+            start: all().filter_map(|copy| copy.map.first_target()).min()?,
+            end: all().filter_map(|copy| copy.saved.written_to).max()?,
+            source_end: all().map(|copy| copy.saved.position.offset).max()?,
+            has_matched: false,
+        })
+    }
+
+    /// The copies of all source topics with this name in the present topic of the target.
+    fn predecessors(&self, route: &CopyRoute) -> impl Iterator<Item = &PartitionCopy> {
+        let start = key_start(route);
+        let target_id = route.target_id.to_string();
+        let all =
+            self.copies.range(start.clone()..).take_while(move |(key, _)| key.starts_with(&start));
+        all.map(|(_, copy)| copy).filter(move |copy| copy.saved.target_id == target_id)
+    }
+
+    /// Notes that a route continues the copies of its predecessor, which then no longer count as records of another producer.
+    pub(crate) fn continue_predecessor(&mut self, route: &CopyRoute, matched_to: i64) {
+        let last = self.predecessors(route).max_by_key(|copy| copy.saved.written_to);
+        let inherited = last.map(|copy| (copy.saved.written_to, copy.saved.foreign.clone()));
+        if let Some((copy, inherited)) = self.copies.get_mut(&route.key()).zip(inherited) {
+            (copy.saved.written_to, copy.saved.foreign) = inherited;
+            copy.saved.foreign.unrestored = copy.saved.written_to.map(|end| (matched_to, end));
+        }
     }
 
     /// Notes the offsets that batches were given in the target. A gap before a batch may hold records of another producer.
@@ -140,6 +170,10 @@ impl PositionBook {
         }
         let mut lost = 0;
         if next.offset < copy.saved.position.offset {
+            let lost =
+                copy.map.translate(next.offset).zip(copy.map.last().map(OffsetRun::target_end));
+            let foreign = &mut copy.saved.foreign;
+            foreign.truncated = lost.filter(|(start, end)| start < end).or(foreign.truncated);
             copy.map.truncate(next.offset);
             copy.is_map_wrong = true;
         }
@@ -234,14 +268,10 @@ impl PositionBook {
         if self.copies.contains_key(&route.key()) {
             return None;
         }
-        let start = key_start(route);
-        let target_id = route.target_id.to_string();
-        let mut earlier =
-            self.copies.range(start.clone()..).take_while(|(key, _)| key.starts_with(&start));
-        earlier.any(|(_, copy)| copy.saved.target_id == target_id).then(|| {
+        self.predecessors(route).next().map(|_| {
             format!(
                 "topic \"{}\" was deleted and created again in the source, so the target lacks any record that the old one got \
-                 after the mirror's last copy; the new one is appended, and the next run does not report this",
+                 after the mirror's last copy; the records of the new one are added",
                 route.source.topic
             )
         })
@@ -304,7 +334,14 @@ mod tests {
         let (position, copy) = book.open(&route);
         assert_eq!(
             position,
-            SourcePosition { offset: 20, epoch: 3, epoch_start: 10, newest_ms: 99, gaps_end: 0 }
+            SourcePosition {
+                offset: 20,
+                epoch: 3,
+                epoch_start: 10,
+                newest_ms: 99,
+                gaps_end: 0,
+                former: None
+            }
         );
         assert_eq!([5, 15].map(|at| copy.map.translate(at)), [Some(5), Some(16)]);
         assert_eq!(copy.foreign.within(&(0..99)), vec![30..40; 1]);

@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::foreign::ForeignOffsets;
 use crate::offset_map::OffsetMap;
+use crate::options::MirrorRole;
 use crate::report::MirrorReport;
 use crate::route::CopyRoute;
 
@@ -54,6 +55,7 @@ pub(crate) struct ProgressState {
     pub(crate) has_plan: bool,
     /// This instance has claimed the name.
     pub(crate) is_owner: bool,
+    pub(crate) role: MirrorRole,
     pub(crate) lost_at: Option<MonoTime>,
     /// Why the mirror has ended, if nobody has stopped it.
     pub(crate) end_reason: Option<String>,

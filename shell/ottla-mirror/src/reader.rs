@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use crate::context::{FETCH_BYTES_MIN, MirrorContext};
 use crate::progress::Obstacle;
 use crate::repack::{SourcePosition, repack};
+use crate::restored::{MatchOutcome, copy_from, match_records};
 use crate::route::{CopyRoute, Parcel};
 
 pub(crate) struct LeaderReader<E: Env> {
@@ -50,6 +51,10 @@ pub(crate) struct SourceCursor {
     rests_until: Option<MonoTime>,
     /// Since when a leader with an epoch older than the position's has rejected the position.
     doubted_since: Option<MonoTime>,
+    /// The position after fetched records that were not passed on, because the target may have them already.
+    unmatched_to: Option<SourcePosition>,
+    /// The end offset of a topic whose restore may be under way, and the time since which it has not risen.
+    restored_to: Option<(i64, MonoTime)>,
 }
 
 impl<E: Env> LeaderReader<E> {
@@ -112,7 +117,13 @@ impl<E: Env> LeaderReader<E> {
         let answers = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes =
             answers.filter_map(|answer| answer.records.as_ref()).map(|records| records.len()).sum();
-        Ok((self.take(response), bytes))
+        let mut parcels = self.take(response);
+        for cursor in &mut self.cursors {
+            if let Some(fetched_to) = cursor.unmatched_to.take() {
+                parcels.extend(Box::pin(cursor.match_former(&self.context, fetched_to)).await);
+            }
+        }
+        Ok((parcels, bytes))
     }
 
     fn request(&self, awake: &[usize], bytes_max: i32, version: i16) -> FetchRequest {
@@ -225,6 +236,8 @@ impl SourceCursor {
             has_got_records: false,
             rests_until: None,
             doubted_since: None,
+            unmatched_to: None,
+            restored_to: None,
         }
     }
 
@@ -253,13 +266,18 @@ impl SourceCursor {
                     self.position.offset
                 )),
                 Ok((_, next)) if next == self.position && self.is_confirmed => return None,
+                Ok((batches, next)) if next.former.is_some() && !batches.is_empty() => {
+                    self.unmatched_to = Some(next);
+                    self.has_got_records = true;
+                    return None;
+                }
                 Ok((batches, next)) => {
                     let mut progress = context.progress.lock();
                     progress.note_end(&self.route, answer.high_watermark, context.now());
                     progress.unblock(&Obstacle::Reading(source.clone()));
                     self.has_got_records = next != self.position;
                     (self.position, self.is_confirmed, self.doubted_since) = (next, true, None);
-                    return Some(Parcel { route: Arc::clone(&self.route), batches, next });
+                    return Some(Parcel { batches, ..self.empty_parcel() });
                 }
             },
         };
@@ -340,7 +358,54 @@ impl SourceCursor {
     fn jump(&mut self, offset: i64) -> Option<Parcel> {
         (self.position, self.is_confirmed, self.unread) =
             (self.position.moved_to(offset), false, None);
-        Some(Parcel { route: Arc::clone(&self.route), batches: Vec::new(), next: self.position })
+        Some(self.empty_parcel())
+    }
+
+    fn empty_parcel(&self) -> Parcel {
+        Parcel {
+            route: Arc::clone(&self.route),
+            batches: Vec::new(),
+            matched: Vec::new(),
+            next: self.position,
+        }
+    }
+
+    /// Moves past the fetched records that the target has from a deleted topic of this name.
+    async fn match_former<E: Env>(
+        &mut self,
+        context: &MirrorContext<E>,
+        fetched_to: SourcePosition,
+    ) -> Option<Parcel> {
+        let from = self.position.offset;
+        let source = self.route.source.clone();
+        let mut outcome =
+            match_records(context, &self.route, from..fetched_to.offset, fetched_to.former?).await;
+        let now = context.now();
+        if let Ok(MatchOutcome::Undecided { source_end }) = outcome {
+            self.restored_to.take_if(|(end, _)| *end != source_end);
+            if now.since(self.restored_to.get_or_insert((source_end, now)).1) >= RESTORE_PAUSE_MAX {
+                outcome = Ok(copy_from(from));
+            }
+        }
+        match outcome {
+            Ok(MatchOutcome::Decided { runs, next, former }) => {
+                context.progress.lock().unblock(&Obstacle::Reading(source));
+                // Skipped records were not read, so their timestamps must not count as a sign of a truncation.
+                let moved = SourcePosition { gaps_end: next, ..self.position.moved_to(next) };
+                let position = if next == fetched_to.offset { fetched_to } else { moved };
+                self.position = SourcePosition { former, ..position };
+                return Some(Parcel { matched: runs, ..self.empty_parcel() });
+            }
+            Err(error) if !is_passing(&error) => {
+                let fault = format!(
+                    "{source} may be restored, and the mirror cannot tell which of its records the target has: {error}"
+                );
+                context.progress.lock().block(Obstacle::Reading(source), fault, now);
+            }
+            Ok(MatchOutcome::Undecided { .. }) | Err(_) => {}
+        }
+        self.rest(context);
+        None
     }
 
     fn rest<E: Env>(&mut self, context: &MirrorContext<E>) {
@@ -375,3 +440,5 @@ const TRICKLE_BYTES: usize = 8 << 10;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(20);
 /// How long a leader with an old epoch is distrusted. A deposed leader is fenced long before this time is over.
 const DOUBT_MAX: Duration = Duration::from_secs(60);
+/// A partition that has got no record for this long is not being restored.
+const RESTORE_PAUSE_MAX: Duration = Duration::from_secs(30);

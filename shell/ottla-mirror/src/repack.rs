@@ -30,6 +30,20 @@ pub(crate) struct SourcePosition {
     /// The end of the last range of missing offsets. Another replica may still have records there that compaction has removed from
     /// this one.
     pub(crate) gaps_end: i64,
+    /// Set while the next records may be in the target already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) former: Option<FormerCopies>,
+}
+
+/// The copies that the target has of a deleted source topic with the same name. The present topic may be its restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FormerCopies {
+    /// The target's offsets of the copies that no record of the present topic has matched yet.
+    pub(crate) start: i64,
+    pub(crate) end: i64,
+    /// The deleted topic's last position. A restore of the copied records ends no later.
+    pub(crate) source_end: i64,
+    pub(crate) has_matched: bool,
 }
 
 /// A batch for the target.
@@ -47,7 +61,14 @@ impl SourcePosition {
     pub(crate) const UNKNOWN: SourcePosition = SourcePosition::at(-1);
 
     pub(crate) const fn at(offset: i64) -> SourcePosition {
-        SourcePosition { offset, epoch: -1, epoch_start: offset, newest_ms: -1, gaps_end: 0 }
+        SourcePosition {
+            offset,
+            epoch: -1,
+            epoch_start: offset,
+            newest_ms: -1,
+            gaps_end: 0,
+            former: None,
+        }
     }
 
     /// The position after records were removed from the log.

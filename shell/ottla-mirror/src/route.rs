@@ -7,6 +7,7 @@ use ottla_client::TopicPartition;
 use ottla_client::cluster::Topic;
 use ottla_protocol::Uuid;
 
+use crate::offset_map::OffsetRun;
 use crate::repack::{OutgoingBatch, SourcePosition};
 
 /// A source partition and its copy. Topic ids are zero in clusters older than Kafka 2.8.
@@ -27,6 +28,8 @@ pub(crate) struct CopyRoute {
 pub(crate) struct Parcel {
     pub(crate) route: Arc<CopyRoute>,
     pub(crate) batches: Vec<OutgoingBatch>,
+    /// The records that need no batch, because the target has them already.
+    pub(crate) matched: Vec<OffsetRun>,
     /// The position after the batches.
     pub(crate) next: SourcePosition,
 }
@@ -49,7 +52,12 @@ pub(crate) fn take_slice(waiting: &mut VecDeque<Parcel>, bytes_max: usize) -> Ve
         }
         let batches = Vec::from_iter(parcel.batches.drain(..count));
         if let Some(next) = batches.last().map(|last| last.next) {
-            slice.push(Parcel { route: Arc::clone(&parcel.route), batches, next });
+            slice.push(Parcel {
+                route: Arc::clone(&parcel.route),
+                batches,
+                matched: Vec::new(),
+                next,
+            });
         }
         waiting.push_front(parcel);
         break;

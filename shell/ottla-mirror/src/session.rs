@@ -22,6 +22,7 @@ use crate::error::MirrorError::{Source, Target};
 use crate::error::{MirrorError, MirrorResult};
 use crate::lease;
 use crate::offset_map::OffsetRun;
+use crate::options::MirrorRole;
 use crate::plan::RoutePlanner;
 use crate::positions::PositionBook;
 use crate::progress::{MirrorSide, Obstacle};
@@ -84,7 +85,11 @@ impl<E: Env> MirrorInstance<E> {
         // Write the ownership claim before fencing the old producer. Then a fenced instance sees the claim, and does not fence its
         // successor in turn.
         if !self.has_claimed || !notes.entries.contains_key(OWNER) {
-            let claim = [(OWNER.to_owned(), Some(self.id.clone())), lease::heartbeat(&context)];
+            let role = earlier_role(&notes).max(context.options.role());
+            context.progress.lock().role = role;
+            let role = (ROLE.to_owned(), serde_json::to_string(&role).ok());
+            let claim =
+                [role, (OWNER.to_owned(), Some(self.id.clone())), lease::heartbeat(&context)];
             notes.append(target, &claim).await.map_err(Target)?;
             self.has_claimed = true;
         }
@@ -275,8 +280,11 @@ impl<E: Env> MirrorSession<'_, E> {
             Ok(bases) => bases.into_iter(),
             Err(failure) => return Err(self.refused(&parcels, failure)),
         };
-        for Parcel { route, batches, next } in &parcels {
-            let mut runs = Vec::new();
+        for Parcel { route, batches, matched, next } in &parcels {
+            if let Some(last) = matched.last() {
+                self.book.continue_predecessor(route, last.target_end());
+            }
+            let mut runs = matched.clone();
             let mut places = Vec::new();
             for (batch, base) in batches.iter().zip(&mut bases) {
                 runs.extend(
@@ -407,6 +415,13 @@ impl<E: Env> MirrorSession<'_, E> {
     }
 }
 
+/// Releases before 0.6.0 have not noted the role. Their mirror may have fed a standby.
+fn earlier_role(notes: &StateTable) -> MirrorRole {
+    let unnoted =
+        if notes.entries.contains_key(OWNER) { MirrorRole::Continuous } else { MirrorRole::OneOff };
+    notes.entries.get(ROLE).and_then(|text| serde_json::from_str(text).ok()).unwrap_or(unnoted)
+}
+
 /// Returns the time of the next review. It has jitter, so that two mirrors that have both backed off from a topic do not claim it
 /// at the same moment again.
 fn next_review(env: &impl Env, took: Duration) -> MonoTime {
@@ -415,6 +430,7 @@ fn next_review(env: &impl Env, took: Duration) -> MonoTime {
 
 /// The key of the state topic entry with the id of the newest instance.
 const OWNER: &str = "owner";
+const ROLE: &str = "role";
 /// The errors that a leader would return again for the same batch, so that a retry is useless.
 const LASTING: [ErrorCode; 8] = [
     ErrorCode::MessageTooLarge,

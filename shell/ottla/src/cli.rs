@@ -236,6 +236,9 @@ pub(crate) struct MirrorScope {
     /// Change no setting of an existing topic, and accept that it may keep less than the source.
     #[arg(long)]
     pub(crate) keep_settings: bool,
+    /// Let --exit succeed although the target's topics have records of other writers.
+    #[arg(long)]
+    pub(crate) allow_other_writers: bool,
     /// Add the source's ACLs to the target.
     #[arg(long)]
     pub(crate) acls: bool,

@@ -154,6 +154,7 @@ impl MirrorScope {
             prefix: self.prefix.clone().unwrap_or_default(),
             without_schemas: self.no_schemas,
             keeps_settings: self.keep_settings,
+            allows_other_writers: self.allow_other_writers,
             with_acls: self.acls,
             with_quotas: self.quotas,
             ..MirrorOptions::default()

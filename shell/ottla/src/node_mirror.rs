@@ -59,6 +59,7 @@ impl NodeMirror {
             never_gives_up: true,
             without_schemas: !keys.mirror_schemas,
             keeps_settings: keys.mirror_keeps_settings,
+            allows_other_writers: true,
             with_acls: keys.mirror_acls,
             with_quotas: keys.mirror_quotas,
             node_id: Some(config.node_id),

@@ -18,8 +18,8 @@ use crate::topic_partition::TopicPartition;
 pub struct PartitionComparison<'a, E: Env> {
     originals: RecordWalk<'a, E>,
     copies: RecordWalk<'a, E>,
-    /// The source's log start offset. It is an upper bound for the number of records that the source has deleted.
-    start: i64,
+    /// An upper bound for the number of records that the source has deleted. By default it is the source's log start offset.
+    pub start: i64,
     /// The source's end when the comparison began. The target must have all records below it, and may have later records.
     due: i64,
     /// Offsets in the target that are known to hold copies of records that the source has deleted.

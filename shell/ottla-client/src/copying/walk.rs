@@ -46,6 +46,17 @@ impl<'a, E: Env> RecordWalk<'a, E> {
         }
     }
 
+    /// Skips the offsets before the first record with at least this timestamp, without reading them. Call it before the first read.
+    pub async fn skip_older_than(&mut self, timestamp: i64) -> Result<()> {
+        if timestamp >= 0 && !self.rest.is_empty() {
+            let spec = OffsetSpec::Timestamp(timestamp);
+            let found =
+                offset(self.client, &self.partition, spec, Isolation::ReadUncommitted).await?;
+            self.rest.start = if found < 0 { self.rest.end } else { self.rest.start.max(found) };
+        }
+        Ok(())
+    }
+
     pub async fn next(&mut self) -> Result<Option<Record>> {
         let mut deadline = None;
         loop {
@@ -189,6 +200,24 @@ pub async fn first_record<E: Env>(
     let mut walk = RecordWalk::new(client, of, offsets);
     let found = walk.next().await?.map(|record| record.offset);
     Ok(found.or((!walk.rest.is_empty()).then_some(walk.rest.start)))
+}
+
+/// The offset of the first committed record among these offsets whose timestamp is above `timestamp`. A search by time alone would
+/// also find markers and aborted records.
+pub async fn first_newer<E: Env>(
+    client: &Client<E>,
+    of: &TopicPartition,
+    offsets: Range<i64>,
+    timestamp: i64,
+) -> Result<Option<i64>> {
+    let mut walk = RecordWalk::new(client, of, offsets);
+    walk.skip_older_than(timestamp.saturating_add(1)).await?;
+    while let Some(record) = walk.next().await? {
+        if record.timestamp > timestamp {
+            return Ok(Some(record.offset));
+        }
+    }
+    Ok(None)
 }
 
 /// Finds the same kind of offset in each partition.

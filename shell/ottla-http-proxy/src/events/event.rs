@@ -12,6 +12,7 @@ use ottla_http::work::HttpWork;
 use ottla_http_records::finder::{SchemaAudience, SchemaOwners};
 use ottla_http_records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
 use ottla_http_records::schemas::RecordSchemas;
+use ottla_protocol::records::RecordFingerprint;
 
 use super::filter::{FilteredRecord, StreamFilter};
 
@@ -42,6 +43,8 @@ pub(crate) struct RecordEvent {
     pub(super) guarded: Option<Arc<(Vec<SchemaOwners>, RecordEvent)>>,
     pub(crate) partition: i32,
     pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    pub(super) fingerprint: RecordFingerprint,
     /// Bytes of the record, for quotas.
     pub(super) size: usize,
     /// The event's `data:` line, followed by the empty line that ends the event.
@@ -202,8 +205,19 @@ impl RecordEvent {
             return Err(too_large());
         }
         let text = text.into();
+        let fingerprint = record.fingerprint();
         let record = filtered.map(Arc::new);
-        Ok(RecordEvent { guarded: None, partition, offset, size, text, record, memory: None })
+        Ok(RecordEvent {
+            guarded: None,
+            partition,
+            offset,
+            timestamp,
+            fingerprint,
+            size,
+            text,
+            record,
+            memory: None,
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use ottla_http::started::StartedNode;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::event::RecordEvent;
-use super::position::{self, StreamOffsets};
+use super::position::StreamPosition;
 use super::reader::MEMORY_PAUSE;
 
 /// A chunk is sent once it has reached this size.
@@ -55,11 +55,11 @@ impl EventWriter {
         &mut self,
         topic_index: usize,
         topic_id: &str,
-        offsets: &StreamOffsets,
+        position: &StreamPosition,
     ) {
         let text = &mut self.positions[topic_index];
         text.clear();
-        position::write(text, topic_id, offsets);
+        position.write(text, topic_id);
     }
 
     /// Adds the line `id:` with the stream's position. There is no such line if all topics use `from=state`, which has no position.

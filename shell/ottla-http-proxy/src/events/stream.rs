@@ -22,8 +22,8 @@ use super::backlog::{BacklogPart, BacklogReader};
 use super::event::{EventFormat, RecordEvent};
 use super::filter::StreamFilter;
 use super::output::{EventWriter, PIECE_BYTES, StreamOutput};
-use super::position::StreamOffsets;
-use super::start;
+use super::position::{LastRecord, StreamOffsets, StreamPosition};
+use super::start::{self, StreamStart};
 use super::tail::{TailRead, TopicTail, TopicTails};
 
 pub(super) struct EventStream {
@@ -39,7 +39,9 @@ pub(super) struct EventStream {
     chosen: Option<BTreeSet<i32>>,
     format: EventFormat,
     filter: Option<StreamFilter>,
-    offsets: StreamOffsets,
+    position: StreamPosition,
+    /// The truncated partitions that the caller has not been told of yet.
+    truncated: StreamOffsets,
 }
 
 impl EventStream {
@@ -54,7 +56,8 @@ impl EventStream {
     ) -> HttpResult<EventStream> {
         let node = Arc::clone(call.node()?);
         let chosen = start::chosen(call, &topic)?;
-        let offsets = start::offsets(call, &partitions(&topic, chosen.as_ref()), &topic).await?;
+        let StreamStart { position, truncated } =
+            start::find(call, &partitions(&topic, chosen.as_ref()), &topic).await?;
         Ok(EventStream {
             call: Arc::clone(call),
             tails: Arc::clone(tails),
@@ -66,12 +69,13 @@ impl EventStream {
             chosen,
             format,
             filter,
-            offsets,
+            position,
+            truncated,
         })
     }
 
     pub(super) fn note_position(&self, writer: &mut EventWriter) {
-        writer.set_position(self.index, &self.topic_id, &self.offsets);
+        writer.set_position(self.index, &self.topic_id, &self.position);
     }
 
     fn push_id(&self, writer: &mut EventWriter) {
@@ -81,6 +85,9 @@ impl EventStream {
 
     pub(super) async fn follow(&mut self, output: &StreamOutput) -> HttpResult<()> {
         let tail = Arc::clone(&self.changes.borrow());
+        for (partition, to) in std::mem::take(&mut self.truncated) {
+            self.send_gap(partition, to, output).await;
+        }
         let mut next = None;
         loop {
             self.call.check_login()?;
@@ -120,7 +127,7 @@ impl EventStream {
     }
 
     fn offset(&self, partition: i32) -> i64 {
-        self.offsets.get(&partition).copied().unwrap_or(0)
+        self.position.offsets.get(&partition).copied().unwrap_or(0)
     }
 
     fn covers(&self, floors: &StreamOffsets) -> bool {
@@ -171,7 +178,8 @@ impl EventStream {
             if !self.is_new(event) {
                 continue;
             }
-            self.offsets.insert(event.partition, event.offset + 1);
+            let &RecordEvent { partition, offset, fingerprint, timestamp, .. } = event;
+            self.position.advance(LastRecord { partition, offset, fingerprint }, timestamp);
             bytes += event.size;
             if passes {
                 self.push_id(&mut writer);
@@ -210,23 +218,29 @@ impl EventStream {
             match part? {
                 BacklogPart::Events { events, reached, _memory } => {
                     self.send(&events, output).await?;
-                    self.offsets.extend(reached);
+                    self.position.offsets.extend(reached);
                 }
-                BacklogPart::Gap { partition, to } => {
-                    let mut gap =
-                        json!({"partition": partition, "from": self.offset(partition), "to": to});
-                    if self.call.parameter("topic").is_empty() {
-                        gap["topic"] = self.topic.name.as_str().into();
-                    }
-                    let mut writer = output.lock().await;
-                    self.offsets.insert(partition, to);
-                    self.push_id(&mut writer);
-                    writer.push(&format!("event: gap\ndata: {gap}\n\n"));
-                    writer.flush().await;
-                }
+                BacklogPart::Gap { partition, to } => self.send_gap(partition, to, output).await,
             }
         }
         Ok(())
+    }
+
+    /// Tells the caller that a partition goes on at another offset: a higher one after a deletion, or a lower one after a truncation.
+    async fn send_gap(&mut self, partition: i32, to: i64, output: &StreamOutput) {
+        let mut gap = json!({"partition": partition, "from": self.offset(partition), "to": to});
+        if to < self.offset(partition) {
+            gap["truncated"] = true.into();
+        }
+        if self.call.parameter("topic").is_empty() {
+            gap["topic"] = self.topic.name.as_str().into();
+        }
+        let mut writer = output.lock().await;
+        self.position.offsets.insert(partition, to);
+        self.position.last.take_if(|last| last.partition == partition);
+        self.push_id(&mut writer);
+        writer.push(&format!("event: gap\ndata: {gap}\n\n"));
+        writer.flush().await;
     }
 }
 

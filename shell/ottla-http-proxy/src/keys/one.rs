@@ -42,7 +42,8 @@ pub(super) async fn serve(call: HttpCall) -> HttpResult<HttpResponse> {
             reply::within_quota(&call, body, bytes).await?,
         ));
     };
-    let tag = format!("\"{}/{}:{}\"", topic.id, record.partition, record.offset);
+    let tag =
+        format!("\"{}/{}:{}/{}\"", topic.id, record.partition, record.offset, record.fingerprint());
     let is_known =
         call.header(IF_NONE_MATCH).is_some_and(|known| known == "*" || known.contains(&tag));
     let mut response = if is_known {

@@ -95,6 +95,10 @@ impl<E: Env> MirrorInspection<'_, E> {
         let mut comparison =
             PartitionComparison::new(originals, copies, due[source].end, &mut note_schema);
         comparison.deleted_copies = copies_below(copied, in_source[source].start);
+        // A restored topic begins at offset 0 again, whatever its predecessor had deleted.
+        if let Some(first) = copied.foreign.unrestored.and(copied.map.first_target()) {
+            comparison.start += first;
+        }
         let compared = match settings.has_policy("compact") {
             true => comparison.by_key(settings.has_policy("delete")).await,
             false => comparison.in_order().await,

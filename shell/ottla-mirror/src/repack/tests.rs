@@ -50,7 +50,14 @@ fn a_usual_batch_is_passed_on_and_a_cut_one_waits() {
     assert_eq!(out.iter().map(|one| &one.bytes).collect::<Vec<_>>(), [&whole]);
     assert_eq!(
         next,
-        SourcePosition { offset: 7, epoch: 3, epoch_start: 5, newest_ms: 1006, gaps_end: 0 }
+        SourcePosition {
+            offset: 7,
+            epoch: 3,
+            epoch_start: 5,
+            newest_ms: 1006,
+            gaps_end: 0,
+            former: None
+        }
     );
 }
 

@@ -68,7 +68,7 @@ fn a_topic_that_is_created_again_is_copied_from_its_beginning() {
 }
 
 #[test]
-fn a_copy_to_the_end_fails_once_if_its_topic_was_created_again() {
+fn a_copy_to_the_end_fails_if_its_topic_was_created_again() {
     for new_end in [15, 20] {
         run(7, 1, async |_, source, target| {
             source.create("t", 2, &[]).await;
@@ -82,7 +82,7 @@ fn a_copy_to_the_end_fails_once_if_its_topic_was_created_again() {
             assert_eq!(report.faults(), 1);
             let refusal = refusal((source, target), all_topics()).await;
             assert!(refusal.contains("topic \"t\" was deleted and created again"), "{refusal}");
-            assert_eq!(catch_up((source, target), all_topics()).await.records, 0);
+            assert_eq!(catch_up((source, target), keeping_lost_records()).await.records, 0);
             let mut numbers = target.numbers("t").await;
             numbers.sort_unstable();
             assert_eq!(numbers, Vec::from_iter((0..10).chain(15..new_end)));
@@ -101,7 +101,12 @@ fn after_a_truncation_the_new_records_at_old_offsets_are_copied() {
             catch_up((source, target), all_topics()).await;
             let source = &Site::start_on(sim, "r", vec![sim.node_on("r0", backup)]).await;
             source.write("t", 20..new_end).await;
-            assert_eq!(catch_up((source, target), all_topics()).await.truncations, 1);
+            assert_eq!(catch_up((source, target), keeping_lost_records()).await.truncations, 1);
+            assert!(
+                refusal((source, target), all_topics())
+                    .await
+                    .contains("copies that the source has lost")
+            );
             assert_eq!(target.numbers("t").await, Vec::from_iter(0..new_end));
         });
     }
@@ -149,7 +154,12 @@ fn the_leader_epoch_shows_a_truncation_whatever_the_times_are() {
         sim.kill("s0");
         source.restart(1).await;
         write(20..60).await;
-        assert_eq!(catch_up((source, target), all_topics()).await.truncations, 1);
+        assert_eq!(catch_up((source, target), keeping_lost_records()).await.truncations, 1);
+        assert!(
+            refusal((source, target), all_topics())
+                .await
+                .contains("copies that the source has lost")
+        );
         assert_eq!(target.numbers("t").await, Vec::from_iter(0..60));
     });
 }
@@ -169,4 +179,8 @@ fn many_refused_partitions_leave_time_for_the_others() {
         target.admin().alter_configs(&Resource::Topic("bad".into()), &mended, false).await.unwrap();
         until(&source.env, &running, |all| all.records == 18 && all.blocked == 0).await;
     });
+}
+
+fn keeping_lost_records() -> ottla_mirror::MirrorOptions {
+    ottla_mirror::MirrorOptions { allows_other_writers: true, ..all_topics() }
 }

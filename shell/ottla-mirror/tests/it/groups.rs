@@ -10,7 +10,7 @@ use ottla_client::{
 };
 use ottla_mirror::MirrorOptions;
 
-use crate::site::{Site, all_topics, catch_up, choice, number, record, refusal, run};
+use crate::site::{Site, all_topics, catch_up, choice, mirror, number, record, refusal, run};
 
 #[test]
 fn a_group_goes_on_in_the_target_at_the_record_where_it_stands_in_the_source() {
@@ -107,23 +107,24 @@ fn a_group_far_behind_many_transactions_repeats_nothing() {
 
 #[test]
 fn a_translation_passes_no_record_of_another_writer() {
+    let beside_others = || MirrorOptions { allows_other_writers: true, ..all_groups() };
     run(4, 1, async |_, source, target| {
         source.write("t", 0..10).await;
         set(source, "billing", 8).await;
-        catch_up((source, target), all_groups()).await;
+        catch_up((source, target), beside_others()).await;
         // Producers have failed over, and the source returns with records that the group has read there.
         target.write("t", 100..110).await;
         source.write("t", 10..13).await;
         set(source, "billing", 13).await;
-        catch_up((source, target), all_groups()).await;
+        catch_up((source, target), beside_others()).await;
         assert_eq!(next_number(target).await, 100);
         set(target, "billing", 16).await;
-        catch_up((source, target), all_groups()).await;
+        catch_up((source, target), beside_others()).await;
         assert_eq!(next_number(target).await, 105);
         // Once the group has read them, it follows the source again.
         set(target, "billing", 21).await;
         source.write("t", 13..15).await;
-        catch_up((source, target), all_groups()).await;
+        catch_up((source, target), beside_others()).await;
         assert_eq!(next_number(target).await, 13);
     });
 }
@@ -173,13 +174,16 @@ fn a_queue_goes_on_at_its_first_open_job_with_its_settings() {
 
 #[test]
 fn finished_jobs_behind_an_open_one_stay_finished() {
-    run(7, 1, async |_, source, target| {
+    run(7, 1, async |sim, source, target| {
         source.write("t", 0..5).await;
         catch_up((source, target), all_topics()).await;
         source.write("t", 5..10).await;
         source.set(Resource::Group("workers".into()), "share.auto.offset.reset", "earliest").await;
         work(source, "t", |job| ![2, 7].contains(&job)).await;
         catch_up((source, target), all_groups()).await;
+        // A mirror that runs on afterwards must not move the queue back.
+        let _running = mirror(&source.env, (source, target), all_groups());
+        sim.sleep(Duration::from_secs(20)).await;
         assert_eq!(work(target, "t", |_| true).await, [2, 7]);
     });
 }

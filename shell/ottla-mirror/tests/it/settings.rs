@@ -50,7 +50,8 @@ fn a_target_that_would_drop_records_gets_none_until_that_is_accepted() {
         until(&source.env, &running, |all| (all.records, all.blocked, all.lag) == (0, 2, Some(10)))
             .await;
         drop(running);
-        let accepted = MirrorOptions { keeps_settings: true, ..all_topics() };
+        let accepted =
+            MirrorOptions { keeps_settings: true, allows_other_writers: true, ..all_topics() };
         assert_eq!(catch_up((source, target), accepted).await.records, 10);
         assert_eq!(target.setting(topic("used"), "cleanup.policy").await, "delete");
     });

@@ -233,6 +233,57 @@ fn a_source_with_a_new_name_doubles_no_record() {
     });
 }
 
+/// The topic is restored from an older restore point. The target's retention has removed its first `expired` records.
+#[test]
+fn a_restored_source_topic_doubles_no_record() {
+    for expired in [0, 4] {
+        run(15, 1, async |sim, source, target| {
+            let now_ms = ottla_env::Env::wall_ms(&source.env);
+            let timed =
+                |number| ProducerRecord { timestamp: Some(now_ms + number), ..record("t", number) };
+            let write = |numbers: std::ops::Range<i64>| source.send(numbers.map(timed).collect());
+            write(0..10).await;
+            catch_up((source, target), all_topics()).await;
+            target.admin().delete_records(&TopicPartition::new("t", 0), expired).await.unwrap();
+            source.admin().delete_topic(&"t".into()).await.unwrap();
+            let _running = mirror(&source.env, (source, target), all_topics());
+            for numbers in [1..3, 3..8, 10..12] {
+                write(numbers).await;
+                sim.sleep(std::time::Duration::from_secs(15)).await;
+            }
+            assert_eq!(target.numbers("t").await, Vec::from_iter(expired..12));
+            let reason = refusal((source, target), all_topics()).await;
+            let expected = if expired > 0 { "the target lacks" } else { "the source has lost" };
+            assert!(reason.contains(expected), "{reason}");
+        });
+    }
+}
+
+#[test]
+fn the_way_back_accepts_the_records_of_a_standby() {
+    for never_gives_up in [false, true] {
+        run(16, 1, async |sim, source, target| {
+            source.write("t", 0..5).await;
+            let running = mirror(
+                &sim.node("m"),
+                (source, target),
+                MirrorOptions { never_gives_up, ..all_topics() },
+            );
+            until(&source.env, &running, |all| all.records == 5).await;
+            drop(running);
+            source.write("t", 5..6).await;
+            target.write("t", 99..100).await;
+            assert_eq!(catch_up((source, target), all_topics()).await.records, 1);
+            source.write("t", 6..7).await;
+            let options = MirrorOptions { until_caught_up: true, ..all_topics() };
+            assert_eq!(
+                mirror(&source.env, (source, target), options).ended().await.is_ok(),
+                never_gives_up
+            );
+        });
+    }
+}
+
 #[test]
 fn a_migration_names_test_records_among_and_after_its_copies() {
     run(10, 1, async |_, source, target| {
@@ -244,7 +295,13 @@ fn a_migration_names_test_records_among_and_after_its_copies() {
             target.write(in_target, 99..100).await;
             source.write(in_source, 5..6).await;
         }
-        let options = MirrorOptions { until_caught_up: true, ..all_topics() };
+        assert!(
+            refusal((source, target), all_topics())
+                .await
+                .contains("after-0 has records of another writer")
+        );
+        let options =
+            MirrorOptions { until_caught_up: true, allows_other_writers: true, ..all_topics() };
         let mut migration = mirror(&source.env, (source, target), options);
         migration.ended().await.unwrap();
         let lines = migration.progress().outcome().lines.into_iter();
@@ -280,7 +337,11 @@ fn deleted_records_of_the_source_explain_only_their_own_copies() {
         delete("aged", 3).await;
         sim.sleep(std::time::Duration::from_secs(1)).await;
         target.write("aged", 99..100).await;
-        catch_up((source, target), all_topics()).await;
+        assert!(
+            refusal((source, target), all_topics())
+                .await
+                .contains("aged-0 has records of another writer")
+        );
         for (topic, offset) in [("emptied", 5), ("falling", 3), ("keys", 2)] {
             delete(topic, offset).await;
         }

@@ -109,6 +109,21 @@ fn a_command_that_cannot_run_costs_one_delivery() {
 }
 
 #[test]
+fn a_redrive_sends_no_record_that_has_taken_the_offset_of_a_dead_letter() {
+    prints(
+        r#"setting errors.deadletterqueue.topic.name=dlq.jobs errors.deadletterqueue.copy.record.enable=false
+        echo old | ottla produce jobs
+        ottla queue work jobs -g jobs-workers --exit -- sh -c 'exit 65' 2> /dev/null
+        ottla consume dlq.jobs --from beginning -n 1 > /dev/null
+        ottla topic delete jobs > /dev/null
+        echo new | ottla produce jobs
+        ottla queue redrive jobs-workers 2> /dev/null || echo $?
+        ottla consume jobs --from beginning --exit"#,
+        "dead letters sent back: 0\n1\nnew\n",
+    );
+}
+
+#[test]
 fn a_redrive_tells_topics_of_one_name_apart_and_keeps_its_place_when_it_fails() {
     prints(
         r#"setting errors.deadletterqueue.topic.name=dlq.jobs errors.deadletterqueue.copy.record.enable=true

@@ -275,6 +275,7 @@ fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
         topic: "t".into(),
         partition: 2,
         timestamp: 99,
+        copies_records: true,
         keeps_headers: true,
         log_start: 0,
         max_bytes: 1000,
@@ -297,6 +298,15 @@ fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
     assert_eq!(
         (copied.len(), timestamp, key, value),
         (4, 99, Some("k".into()), Some("work".into()))
+    );
+    let bare = DeadLetterBatch { copies_records: false, log_start: 4, ..form.clone() };
+    let batch = &originals.batches[0];
+    let fourth = records(&batch.header, &batch.bytes, 0).unwrap().nth(4).unwrap().unwrap();
+    let bare = letters(&bare, 3..5, Some(&originals)).into_iter();
+    let expected = ["none".to_owned(), fourth.fingerprint().to_string()];
+    assert_eq!(
+        Vec::from_iter(bare.map(|one| (text(&one.headers[6]), one.value))),
+        expected.map(|value| (format!("__dlq.errors.fingerprint={value}"), None))
     );
     let trimmed = DeadLetterBatch { log_start: 5, ..form.clone() };
     let trimmed = letters(&trimmed, 3..6, Some(&originals)).into_iter().map(|one| one.value);

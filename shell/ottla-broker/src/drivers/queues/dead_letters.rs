@@ -64,21 +64,27 @@ async fn write<E: Env>(
     let source_bytes_max = queue.partition.log.config().max_message_bytes;
     let name = Str::from(&settings.dead_letter_topic);
     let (partitions, message_bytes_max) = target(driver, &name, source_bytes_max).await?;
-    let originals = match settings.copies_records {
-        true => originals(queue, dead).await?,
-        false => None,
+    // A dead letter without a copy does not wait for a record that cannot be read. It lacks the fingerprint then.
+    let originals = match originals(queue, dead).await {
+        Err(_) if !settings.copies_records => None,
+        read => read?,
     };
     let form = DeadLetterBatch {
         group: queue.key.group.to_string(),
         topic: queue.partition.topic().to_string(),
         partition: queue.key.partition,
         timestamp: driver.env.wall_ms(),
+        copies_records: settings.copies_records,
         keeps_headers: settings.keeps_headers,
         log_start: queue.partition.log.offsets().log_start_offset,
         max_bytes: message_bytes_max.min(BATCH_BYTES_MAX),
     };
     let dead = dead.to_vec();
-    let built = driver.env.run_blocking(move || form.build(&dead, originals.as_ref())).await;
+    let build = move || match form.build(&dead, originals.as_ref()) {
+        Err(_) | Ok((_, 0)) if !form.copies_records => form.build(&dead, None),
+        built => built,
+    };
+    let built = driver.env.run_blocking(build).await;
     let (batch, count) = built.map_err(|_| "the node stops")?.map_err(|error| error.to_string())?;
     if count == 0 {
         return Err("the log does not return the record".into());

@@ -116,9 +116,14 @@ impl JobKind for RequestJobs {
     const NAME: &'static str = "requests";
 
     fn start(&self, record: &LockedRecord) -> impl Future<Output = JobOutcome> + Send + 'static {
-        // The webhook-id is the same for each retry of a record. It contains the topic id, so that a re-created topic gives new
-        // ids.
-        let id = format!("msg_{}_{}_{}", record.topic_id(), record.partition, record.offset);
+        // Receivers drop an id that they know. So it must be the same for each retry of a record, and differ for any other record.
+        let id = format!(
+            "msg_{}_{}_{}_{}",
+            record.topic_id(),
+            record.partition,
+            record.offset,
+            record.fingerprint()
+        );
         let record = ConsumedRecord::clone(record);
         let receiver = Arc::clone(&self.receiver);
         let payloads = Arc::clone(&self.payloads);

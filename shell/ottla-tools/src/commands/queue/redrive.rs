@@ -108,7 +108,7 @@ struct Redriver<'a> {
     expiry_header: Option<Str>,
     producer: Producer<OsEnv>,
     originals: OriginalRecords,
-    /// The original partition and offset of each dead letter so far, to skip duplicates. The third part is a hash of key and value,
+    /// The original partition and offset of each dead letter so far, to skip duplicates. The third part is a hash of its record,
     /// because a topic that was deleted and created again reuses its offsets.
     seen_origins: BTreeSet<(TopicPartition, i64, u64)>,
     /// The partitions of the dead-letter topic from which this run has already resent a record.
@@ -215,8 +215,9 @@ impl Redriver<'_> {
         if self.seen_origins.len() >= ORIGINS_MAX {
             self.seen_origins.clear();
         }
+        let fingerprint = header(dead_letter, "fingerprint");
         let mut copy = DefaultHasher::new();
-        (&dead_letter.key, &dead_letter.value).hash(&mut copy);
+        (&dead_letter.key, &dead_letter.value, fingerprint).hash(&mut copy);
         if !self.seen_origins.insert((partition.clone(), offset, copy.finish())) {
             return Ok(None);
         }
@@ -228,13 +229,14 @@ impl Redriver<'_> {
         let has_headers =
             dead_letter.headers.iter().any(|(key, _)| !key.starts_with(DEAD_LETTER_HEADER));
         // Apache Kafka does not copy a record's headers into the dead letter, so read the original for them. If the original
-        // differs from the copy, it belongs to a newer topic with the same name.
+        // differs from the copy or the fingerprint, it is another record: the topic was restored, or created again.
         let original = match has_copy && has_headers {
             true => None,
             false => self.originals.read(&partition, offset).await?,
         };
-        let original = original.filter(|one| {
-            !has_copy || (&one.key, &one.value) == (&dead_letter.key, &dead_letter.value)
+        let original = original.filter(|one| match has_copy {
+            true => (&one.key, &one.value) == (&dead_letter.key, &dead_letter.value),
+            false => fingerprint.is_none_or(|text| text == one.fingerprint().to_string()),
         });
         let Some(source) = original.or_else(|| has_copy.then(|| dead_letter.clone())) else {
             output::eprint_line(&format!(
@@ -269,14 +271,16 @@ impl Redriver<'_> {
 
 /// The partition and offset of the original record, if this group wrote the dead letter.
 fn origin(dead_letter: &ConsumedRecord, group: &str) -> Option<(TopicPartition, i64)> {
-    let header = |name: &str| {
-        let mut headers = dead_letter.headers.iter().rev();
-        let (_, value) =
-            headers.find(|(key, _)| key.strip_prefix(DEAD_LETTER_HEADER) == Some(name))?;
-        std::str::from_utf8(value.as_deref()?).ok()
-    };
+    let header = |name: &str| header(dead_letter, name);
     let partition =
         TopicPartition::new(Str::copy_from(header("topic")?), header("partition")?.parse().ok()?);
     let offset = header("offset")?.parse().ok().filter(|offset| *offset >= 0)?;
     (header("group")? == group).then_some((partition, offset))
+}
+
+/// The value of one of the broker's headers, named without their prefix.
+fn header<'a>(dead_letter: &'a ConsumedRecord, name: &str) -> Option<&'a str> {
+    let mut headers = dead_letter.headers.iter().rev();
+    let (_, value) = headers.find(|(key, _)| key.strip_prefix(DEAD_LETTER_HEADER) == Some(name))?;
+    std::str::from_utf8(value.as_deref()?).ok()
 }

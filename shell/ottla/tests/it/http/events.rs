@@ -123,6 +123,38 @@ fn a_stream_begins_where_it_is_asked_to_and_tells_of_deleted_records() {
     assert_eq!(late.resume(&client, "/topics/t/events").values(1), [0], "the topic is a new one");
 }
 
+/// The ids of the topic `lost` stand for those that a browser got before its topic was restored.
+#[test]
+fn a_stream_goes_back_to_the_records_that_have_taken_its_offsets() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    let write = |topic: &str, seconds: &[i64]| {
+        node.create_topic(&client, topic, 1);
+        node.run(&format!("topic alter {topic} --config retention.ms=-1"));
+        let record = |at: &i64| {
+            json!({"timestamp": format!("2020-01-01T00:00:0{at}Z"), "value": {"type": "JSON", "data": at}}).to_string()
+        };
+        let body: String = seconds.iter().map(record).collect();
+        client.send("POST", &node.v3(&format!("/topics/{topic}/records")), &body).expect(200);
+    };
+    write("lost", &[1, 4, 5]);
+    let mut before = EventReader::open(&client, "/topics/lost/events?from=earliest");
+    before.values(3);
+    let (_, position) = before.last_id.split_once('/').unwrap();
+    for (topic, seconds, to) in
+        [("short", &[1][..], 1), ("newer", &[1, 6, 7, 8], 1), ("older", &[1, 2, 3], 0)]
+    {
+        write(topic, seconds);
+        let path = format!("/topics/{topic}/events");
+        let mut events = EventReader::open(&client, &path);
+        events.last_id = format!("{}/{position}", events.last_id.split_once('/').unwrap().0);
+        let mut events = events.resume(&client, &path);
+        let gap = json!({"partition": 0, "from": 3, "to": to, "truncated": true});
+        assert_eq!(events.next(), ("gap".to_owned(), gap), "{topic}");
+        assert_eq!(events.resume(&client, &path).values(seconds.len() - to), seconds[to..]);
+    }
+}
+
 /// Event streams share one reader of new records. That reader starts after the first record, so the stream must fetch the first
 /// record by itself.
 #[test]
