@@ -4,6 +4,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import datetime
+import os
 import pathlib
 import shutil
 import signal
@@ -71,6 +72,8 @@ class Run:
         self.flags, self.begin = flags, time.monotonic()
         built = tools.Tools(flags.tools, flags.kafka)
         machine.allow_open_files()
+        for binary in filter(None, (flags.ottla, flags.earlier)):
+            drop_from_cache(binary)
         self.data: dict[str, Any] = {"about": about(flags), "samples": []}
         for folder in flags.data, flags.out.parent:
             folder.mkdir(parents=True, exist_ok=True)
@@ -222,6 +225,13 @@ class Run:
         shown = (f"{key} {value:.4g}" for key, value in sample.get("values", {}).items() if value and (is_told(key) if step.counts else key in COSTS))
         print(f"[{(time.monotonic() - self.begin) / 60:4.1f} min] {step.cell:<12} {variant} {sample.get('took_s', 0):5.1f} s  "
               f"{'' if step.counts else 'warm-up  '}{sample.get('failed') or '  '.join(shown)}", file=sys.stderr, flush=True)
+
+
+def drop_from_cache(binary: pathlib.Path) -> None:
+    """A file that was just written lies in large pages of the cache, which adds 7 MiB to the memory of each process that maps it."""
+    with open(binary, "rb") as file:
+        os.fsync(file.fileno())
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def is_told(key: str) -> bool:
