@@ -3,13 +3,14 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
-  http mirror backup all-features routine tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  http mirror backup routine tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
-long_parts+=(static-x86_64 static-aarch64 dist)
+long_parts+=(static-x86_64 static-aarch64 all-features dist)
 
 long_part() {
-  local seed=$((16#$(git rev-parse HEAD | cut -c1-7))) ottla=${LONG_BINARY:-$target/installed/bin/ottla} began=$SECONDS
+  local seed ottla=${LONG_BINARY:-$target/installed/bin/ottla} began=$SECONDS
+  seed=$(commit_seed)
   echo "== long:$1, with the seed $seed of this commit"
   unset RUSTC_WORKSPACE_WRAPPER
   case $1 in
@@ -115,9 +116,16 @@ long_backup() {
   step needs azurite-blob python3 conformance/azurite.py
   step one_test same_total_whatever_fails OTTLA_FIRST_SEED="$seed" OTTLA_BACKUP_SEEDS=50
 }
+# Runs the static binary of a release, because musl differs from glibc. Without LONG_STATIC it builds that binary first.
 long_all_features() {
-  optimized
-  step "$xtask" all-features --minutes 25 --seed "$seed" --binary "$ottla"
+  local machine static
+  machine=$(uname -m)
+  static=${LONG_STATIC:-}/ottla-$machine-linux
+  if [ -z "${LONG_STATIC:-}" ]; then
+    static=target/$machine-unknown-linux-musl/dist/ottla
+    [[ ${built_static:-} == *"$machine"* ]] || long_static "$machine"
+  fi
+  step "$xtask" all-features --minutes 25 --plants --seed "$seed" --binary "$static"
 }
 long_routine() {
   optimized
@@ -169,6 +177,7 @@ long_upgrade() {
 long_static() {
   with_zig
   step python3 packaging/build static --machine "$1"
+  built_static+=" $1"
 }
 # Packs the static binaries in LONG_STATIC. Without that folder it builds them, unless the two parts above have.
 long_dist() {

@@ -28,7 +28,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The check of the image makes namespaces.
     container: { image: "rust:1-bookworm", options: --privileged --init }
-    timeout-minutes: 45
+    timeout-minutes: 80
     steps:
       - uses: actions/checkout@v4
         with: { persist-credentials: false }
@@ -36,6 +36,6 @@ jobs:
       - uses: actions/download-artifact@v4
         with: { pattern: "static-*", merge-multiple: true, path: target/static }
       - run: chmod +x target/static/*
-      - run: LONG_STATIC="$PWD/target/static" .ci/run --no-skips long:dist
+      - run: LONG_STATIC="$PWD/target/static" .ci/run --no-skips long:all-features long:dist
       - uses: actions/upload-artifact@v4
         with: { name: dist, path: target/dist, retention-days: 7 }

@@ -18,9 +18,9 @@ jobs:
       - run: .ci/run long:install
       - uses: actions/upload-artifact@v4
         with: { name: optimized, path: target/installed/bin/ottla, retention-days: 2 }
-      # The job `dist` has the static builds.
+      # The job `dist` has the static builds, and the parts that run them.
       - id: list
-        run: echo "parts=[$(.ci/run --parts | grep -Ev '^(install|static-.*|dist)$' | sed 's/.*/"&"/' | paste -sd ,)]" >>"$GITHUB_OUTPUT"
+        run: echo "parts=[$(.ci/run --parts | grep -Ev '^(install|static-.*|all-features|dist)$' | sed 's/.*/"&"/' | paste -sd ,)]" >>"$GITHUB_OUTPUT"
 
   part:
     needs: install

@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 from confluent_kafka import TopicPartition
 from harness.commands import attempt, ottla
+from history import damaged, difference_at
 from life import DELETING, Life
 from reader import read_topics
 
@@ -79,21 +80,85 @@ def erase_key(life: Life, dice: random.Random) -> None:
 
 
 def damage_pack(life: Life, dice: random.Random) -> None:
+    began_ms = int(time.time() * 1000)
     life.next_point()
-    largest = max(life.url.glob("packs/*/*"), key=lambda path: (path.stat().st_size > 500_000, path.stat().st_mtime))
-    with largest.open("r+b") as file:
-        file.seek(dice.randrange(100_000))
-        file.write(b"damage")
-    done = attempt(f"backup restore {life.url} --data {life.folder}/damaged")
-    shutil.rmtree(life.folder / "damaged", ignore_errors=True)
-    life.expect(done.returncode == 0 or re.search(r"offsets \d+ to \d+ of \S+-\d+", done.stderr), f"the restore does not name the lost records: {done.stderr}")
+    packs = life.bucket.objects("backup/packs/")
+    # The last large pack of the topic `logs`.
+    name = max(name for name, content in packs.items() if len(content) > 500_000)
+    life.bucket.overwrite({name: damaged(packs[name], dice.randrange(100_000))})
+    with life.single("damaged") as node:
+        restore = f"backup restore {life.url} --data {node.folder}/data"
+        done = attempt(restore)
+        lost_topics = re.findall(r"offsets \d+ to \d+ of (\S+)-\d+", done.stderr)
+        if done.returncode != 0:
+            life.expect(lost_topics, f"the restore does not name the lost records: {done.stderr}")
+            shutil.rmtree(node.folder, ignore_errors=True)
+            attempt(f"{restore} --skip-damaged")
+        restored = read_topics(node.start().address, ["logs", "orders", "payments"])
+        for topic in ("logs", "orders", "payments"):
+            records = restored[topic].records
+            if topic in lost_topics:
+                life.expect(set(records[0]) <= set(life.applications.ledger[topic][0]), f"the restored {topic} has damaged records")
+            else:
+                difference = difference_at(life, topic, records, began_ms, int(time.time() * 1000))
+                life.expect(not difference, f"the restore of a damaged backup: {difference}")
+    shutil.rmtree(node.folder)
     life.succeeds(f"backup create {life.url} --full -b {life.address}")
+    life.succeeds(restore)
+    shutil.rmtree(node.folder)
+    life.bucket.overwrite({name: packs[name]})
+
+
+def lose_disk(life: Life, dice: random.Random) -> None:
+    """The only disk of the first node is replaced. One topic has no other replica, so the backup has its last copy."""
+    name = f"_alone-{dice.randrange(1 << 30)}"
+    ottla(f"kafka-topics --bootstrap-server {life.address} --create --topic {name} --replica-assignment 1 --config cleanup.policy=delete")
+    life.command(f"produce {name}", "one\ntwo\nthree\n")
+    written = read_topics(life.address, [name])[name].records
+    life.next_point()
+    node = life.nodes[0]
+    node.kill()
+    shutil.rmtree(node.folder / "data")
+    node.settings["ottla.log.dirs.lost"] = "*"
+    node.start()
+    del node.settings["ottla.log.dirs.lost"]
+    life.next_point()
+    life.until_in_sync()
+    health = attempt(f"cluster health -b {life.address}")
+    points = set(re.findall(r"--point (\d+)", health.stdout))
+    life.expect(health.returncode != 0 and points, f"health does not name the last good restore point: {health.stdout}")
+    restore = f"backup restore {life.url} --topic {name} --as {name}-old -b {life.address}"
+    life.expect(attempt(restore).returncode != 0, "the restore of an emptied topic succeeds")
+    until("the later restore points expire", lambda: all(int(point) + 1 not in life.points() for point in points))
+    for point in points:
+        if life.succeeds(f"{restore} --point {point}"):
+            life.expect(read_topics(life.address, [f"{name}-old"])[f"{name}-old"].records == written, "the kept restore point lacks records")
+        life.succeeds(f"backup accept-loss {life.url} --point {point}")
+    for topic in (name, f"{name}-old"):
+        attempt(f"topic delete {topic} -b {life.address}")
+
+
+def restore_mirrored_topic(life: Life, dice: random.Random) -> None:
+    name = f"restored-{dice.randrange(1 << 30)}"
+
+    def copies() -> list[bytes | None]:
+        return [record[2] for topic in read_topics(life.target.address, [name]).values() for record in topic.records[0]]
+
+    life.command(f"topic create {name} -p 1 {DELETING}")
+    life.command(f"produce {name}", "one\ntwo\n")
+    life.next_point()
+    until("the target has the topic", lambda: b"two" in copies())
+    life.command(f"topic delete {name}")
+    life.succeeds(f"backup restore {life.url} --topic {name} -b {life.address}")
+    life.command(f"produce {name}", "three\n")
+    until("the target has the new record", lambda: b"three" in copies())
+    life.expect(copies() == [b"one", b"two", b"three"], f"the copy of a restored topic has {copies()}")
+    life.command(f"topic delete {name}")
 
 
 def empty_store(life: Life, _: random.Random) -> None:
     life.next_point()
-    life.url.rename(life.folder / "lost")
-    shutil.rmtree(life.folder / "lost")
+    life.bucket.remove("backup/")
     life.next_point()
     life.next_point()
     life.expect(not life.is_healthy(), "health is green although the store has lost its points")
@@ -160,7 +225,7 @@ def lose_all_disks(life: Life) -> None:
     life.mirror.stop()
     for node in life.nodes:
         node.kill()
-    points = sorted(life.url.glob("points/*"))
+    points = life.points()
     for node in life.nodes:
         shutil.rmtree(node.folder / "data")
     since = [len(node.log) for node in life.nodes]
@@ -168,12 +233,12 @@ def lose_all_disks(life: Life) -> None:
         node.launch()
     assert all(node.line("^  cluster ", line) for node, line in zip(life.nodes, since, strict=True))
     # The brokers of the lost cluster are gone, so the writer of the new one begins at once.
-    until("the backup reacts", lambda: sorted(life.url.glob("points/*")) != points or "a backup has failed" in attempt(f"cluster health -b {life.address}").stdout)
-    life.expect(sorted(life.url.glob("points/*")) == points, "the empty cluster has added a point")
+    until("the backup reacts", lambda: life.points() != points or "a backup has failed" in attempt(f"cluster health -b {life.address}").stdout)
+    life.expect(life.points() == points, "the empty cluster has added a point")
 
 
 ACTS: list[Callable[[Life, random.Random], None]] = [
     kill_broker, kill_mirror, restore_during_restart, create_topic_again, erase_key, damage_pack,
     empty_store, add_partition, move_replicas, empty_target, mirror_twice, delete_records,
-    kill_push, stop_receiver,
+    kill_push, stop_receiver, lose_disk, restore_mirrored_topic,
 ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import shutil
 import urllib.request
 from collections.abc import Callable
@@ -11,6 +12,7 @@ from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
 from game import PASSWORD, Game
+from harness.bucket import CountingBucket
 from harness.commands import SMALL, attempt, cluster, ottla
 from harness.seaweed import DIRECT
 from load import SCHEMA_ID, Applications
@@ -30,6 +32,8 @@ from webhooks import Webhooks
 
 from harness import LIMIT_SECONDS, Node, free_addresses, ottla_binary, until
 
+# Short enough that restore points expire in the shortest run.
+RETENTION_SECONDS = 30
 DELETING = "-c cleanup.policy=delete"
 TOPICS = {
     "orders": f"-p 3 {DELETING}",
@@ -68,13 +72,15 @@ class Mirror(Node):
 class Life:
     def __init__(self, folder: Path, seed: int, ending: contextlib.ExitStack) -> None:
         self.folder = folder
-        self.url = folder / "backup"
+        self.bucket = CountingBucket()
+        os.environ.update(self.bucket.keys)
+        self.url = "s3://bucket/backup"
         self.faults: list[str] = []
         self.act = "the start"
         # The records that the source has deleted.
         self.removed: dict[str, Partitions] = {}
-        features = {"ottla.tier.url": folder / "tier", "ottla.backup.url": self.url, "ottla.backup.interval.ms": 1000}
-        features |= {"ottla.backup.retention.ms": 300_000, "ottla.balance": "on", "log.cleanup.policy": "compact"}
+        features: dict[str, object] = {"ottla.tier.url": "s3://bucket/tier", "ottla.backup.url": self.url, "ottla.backup.interval.ms": 1000}
+        features |= {"ottla.backup.retention.ms": RETENTION_SECONDS * 1000, "ottla.balance": "on", "log.cleanup.policy": "compact"}
         self.target = ending.enter_context(self.single("target").start())
         ottla(f"cert dev {folder}/tls")
         features |= SECURITY | {"ssl.keystore.location": folder / "tls/server.pem"}
@@ -138,14 +144,13 @@ class Life:
         self.expect(done.returncode == 0, f"`ottla {words}` exits with {done.returncode}: {done.stdout[-600:]}{done.stderr[-600:]}")
         return done.returncode == 0
 
+    def points(self) -> list[int]:
+        return [int(Path(name).name) for name in self.bucket.objects("backup/points/")]
+
     def next_point(self) -> None:
         """Waits for a point that was begun after this call."""
-
-        def newest() -> int:
-            return max((int(path.name) for path in self.url.glob("points/*")), default=0)
-
-        last = newest()
-        until("two more points", lambda: newest() >= last + 2)
+        last = max(self.points(), default=0)
+        until("two more points", lambda: max(self.points(), default=0) >= last + 2)
 
     def is_healthy(self) -> bool:
         return attempt(f"cluster health -b {self.address}").returncode == 0
@@ -159,8 +164,6 @@ class Life:
 
     def rest(self) -> None:
         """Compares the ledger with the cluster, and the cluster with both kinds of restore and with the mirror's target."""
-        self.until_in_sync()
-        self.next_point()
         until("health is green", self.is_healthy)
         source = read_topics(self.address, TOPICS)
         for failure in self.applications.failures:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import email.utils
 import hashlib
@@ -47,6 +48,21 @@ class CountingBucket:
         """The variables of a client."""
         url = f"http://127.0.0.1:{self._server.server_port}"
         return {"AWS_ACCESS_KEY_ID": "test-key", "AWS_SECRET_ACCESS_KEY": "unchecked-secret", "AWS_REGION": "us-east-1", "AWS_ENDPOINT_URL": url}
+
+    def objects(self, prefix: str) -> dict[str, bytes]:
+        """The content of each object whose name begins so, at one moment, in the order of the names."""
+        with self._lock:
+            return {name: self._objects[name].content for name in sorted(self._objects) if name.startswith(prefix)}
+
+    def overwrite(self, contents: dict[str, bytes]) -> None:
+        """Changes those of the objects that still exist."""
+        with self._lock:
+            for name in contents.keys() & self._objects.keys():
+                self._objects[name].content = contents[name]
+
+    def remove(self, prefix: str) -> None:
+        with self._lock:
+            self._objects = {name: found for name, found in self._objects.items() if not name.startswith(prefix)}
 
     def answer(self, method: str, target: str, headers: dict[str, str], body: bytes) -> Answer:
         """The names of `headers` are in lower case."""
@@ -136,9 +152,18 @@ class BucketRequest(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
+    def handle(self) -> None:
+        """A test may kill its node during a request."""
+        with contextlib.suppress(ConnectionError):
+            super().handle()
+
     def serve(self) -> None:
         headers = {name.lower(): value for name, value in self.headers.items()}
-        answer = self.server.bucket.answer(self.command, self.path, headers, self.rfile.read(int(headers.get("content-length", 0))))
+        length = int(headers.get("content-length", 0))
+        body = self.rfile.read(length)
+        if len(body) < length:
+            raise ConnectionError("the client has not sent its whole request")
+        answer = self.server.bucket.answer(self.command, self.path, headers, body)
         self.send_response_only(answer.status)
         for name, value in (answer.headers | {"Content-Length": str(len(answer.body))}).items():
             self.send_header(name, value)
