@@ -44,7 +44,7 @@ pub struct Connection<E: Env> {
     frames: mpsc::Sender<Vec<Bytes>>,
     reader: Task,
     /// The time from which the connection takes no new requests: shortly before its SASL session expires, if it does.
-    spent_at: Option<MonoTime>,
+    spent_at: Mutex<Option<MonoTime>>,
 }
 
 /// The callers that wait for responses, or the reason why there will be none.
@@ -226,7 +226,7 @@ impl<E: Env> Connection<E> {
             waiting,
             frames,
             reader,
-            spent_at: None,
+            spent_at: Mutex::new(None),
         }
     }
 
@@ -244,17 +244,32 @@ impl<E: Env> Connection<E> {
     }
 
     /// Logs in, if `security` has a login.
-    async fn authenticate(mut self, security: &ClientSecurity) -> Result<Self> {
+    async fn authenticate(self, security: &ClientSecurity) -> Result<Self> {
         if security.login.is_some() || security.token.is_some() {
-            let began = self.env.now();
-            let session_ms =
-                u32::try_from(Box::pin(self.log_in(security)).await?).ok().filter(|ms| *ms > 0);
-            // Stop using the connection before its SASL session expires. Kafka's Java client renews a session at 85 % of its
-            // lifetime at the earliest.
-            self.spent_at =
-                session_ms.map(|ms| began + Duration::from_millis(ms.into()) * 85 / 100);
+            self.begin_session(security).await?;
         }
         Ok(self)
+    }
+
+    async fn begin_session(&self, security: &ClientSecurity) -> Result<()> {
+        let began = self.env.now();
+        let session_ms =
+            u32::try_from(Box::pin(self.log_in(security)).await?).ok().filter(|ms| *ms > 0);
+        // Stop using the connection before its SASL session expires. Kafka's Java client renews a session at 85 % of its
+        // lifetime at the earliest.
+        *self.spent_at.lock() =
+            session_ms.map(|ms| began + Duration::from_millis(ms.into()) * 85 / 100);
+        Ok(())
+    }
+
+    /// Logs in again if the SASL session is about to expire (KIP-368). No other request may be in flight.
+    ///
+    /// Most callers open another connection instead. A share session cannot, because its locks end with its connection.
+    pub(crate) async fn reauthenticate_if_due(&self, security: &ClientSecurity) -> Result<()> {
+        if self.is_failed() || !self.is_spent() {
+            return Ok(());
+        }
+        self.begin_session(security).await
     }
 
     /// The address it was opened with.
@@ -270,7 +285,7 @@ impl<E: Env> Connection<E> {
     /// Whether new requests need another connection: this one has failed, or the peer will soon end the session of its
     /// login (`connections.max.reauth.ms`).
     pub fn is_spent(&self) -> bool {
-        self.is_failed() || self.spent_at.is_some_and(|at| at <= self.env.now())
+        self.is_failed() || self.spent_at.lock().is_some_and(|at| at <= self.env.now())
     }
 
     /// The version in which a request is sent.

@@ -23,7 +23,7 @@ use crate::security::{ClientSecurity, TokenLogin};
 const NONCE_BYTES: usize = 26;
 
 impl<E: Env> Connection<E> {
-    /// Logs in, as the first thing on a new connection. Returns the lifetime of the session in milliseconds; 0 if it has no end.
+    /// Logs in, while no other request is in flight. Returns the lifetime of the session in milliseconds; 0 if it has no end.
     pub(super) async fn log_in(&self, security: &ClientSecurity) -> Result<i64> {
         match (&security.token, &security.login) {
             (Some(TokenLogin::Bearer(bearer)), _) => self.show_token(bearer).await,

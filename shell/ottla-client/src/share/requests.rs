@@ -45,18 +45,18 @@ impl<E: Env> ShareConsumer<E> {
                 let answers = self.answer_sender.clone();
                 session.sent = sent;
                 session.expect_answer(self.client.env().now(), Duration::ZERO);
+                // An acknowledgement may free the next record of a key, so no fetch should wait at another leader first.
+                self.empty_fetches = 0;
+                let client = self.client.clone();
+                let acknowledging = async move {
+                    connection.reauthenticate_if_due(client.security()).await?;
+                    let answer = connection.call(&request, Duration::ZERO).await?;
+                    let doing = || "acknowledge the record".to_owned();
+                    Error::check(answer.error_code, doing, answer.error_message.as_deref())?;
+                    Ok(answer)
+                };
                 session.request = Some(self.client.env().spawn("share-acknowledge", async move {
-                    let answer =
-                        connection.call(&request, Duration::ZERO).await.and_then(|answer| {
-                            let doing = || "acknowledge the record".to_owned();
-                            Error::check(
-                                answer.error_code,
-                                doing,
-                                answer.error_message.as_deref(),
-                            )?;
-                            Ok(answer)
-                        });
-                    let _ = answers.send(ShareAnswer::Acknowledged(broker, answer));
+                    let _ = answers.send(ShareAnswer::Acknowledged(broker, acknowledging.await));
                 }));
             }
         }
@@ -209,6 +209,7 @@ impl<E: Env> ShareConsumer<E> {
                     "an exact limit on records",
                 )?;
             }
+            connection.reauthenticate_if_due(client.security()).await?;
             let answer = connection.call(&request, wait).await?;
             let doing = || format!("fetch from broker {broker}");
             Error::check(answer.error_code, doing, answer.error_message.as_deref())?;
