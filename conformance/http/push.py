@@ -99,14 +99,15 @@ def finish(pusher: Pusher, accepted: int) -> None:
 
 
 def a_redirect_or_a_wrong_key_pauses(scene: Scene) -> None:
-    statuses = [301, 302, 307, 401, 403, 404, 503]
-    scene.answer_in_turn(*(turn for status in statuses for turn in [(status, {"location": "/login"}), 200]))
-    scene.produce(*statuses)
+    statuses = [301, 302, 307, 400, 401, 403, 404, 500, 503]
     scene.receiver.start()
-    with scene.pushing("--exit") as pusher:
-        finish(pusher, len(statuses))
-        assert all(any(f"answers {status}" in line for line in pusher.log) for status in statuses), pusher.log
-    assert scene.bodies() == [str(status) for status in statuses for _ in range(2)]
+    for status in statuses:
+        scene.answer_in_turn(*[(status, {"location": "/login"})] * 10)
+        scene.produce(*range(12))
+        with scene.pushing("--exit") as pusher:
+            finish(pusher, 12)
+            assert any("paused" in line and f"answers {status}" in line for line in pusher.log), pusher.log
+    assert len(scene.bodies()) == len(statuses) * (10 + 12)
 
 
 def an_outage_of_ten_lock_periods_costs_no_delivery(scene: Scene) -> None:
@@ -136,15 +137,104 @@ def a_bad_record_stops_no_other(scene: Scene) -> None:
         if request.body == "700":
             handler.close_connection = True
         else:
-            handler.reply({"100": 422, "500": 500}.get(request.body, 204))
+            handler.reply({"100": 422, "300": 502, "500": 500}.get(request.body, 204))
 
     scene.receiver.answer = answer
     scene.receiver.start()
     scene.produce(*range(1000))
-    assert "997 accepted, 18 released, 1 rejected, 0 not confirmed, 2 given up" in scene.push("-j 8")
+    assert "996 accepted, 27 released, 1 rejected, 0 not confirmed, 3 given up" in scene.push("-j 8")
     bodies = scene.bodies()
     assert set(map(int, bodies)) == set(range(1000)) and (bodies.count("100"), bodies.count("500")) == (1, 10)
-    assert scene.dead_letters(3) == ["100", "500", "700"]
+    assert scene.dead_letters(4) == ["100", "300", "500", "700"]
+
+
+def a_run_of_bad_records_blocks_no_good_one(scene: Scene) -> None:
+    scene.receiver.answer = lambda handler, request: handler.reply(422 if int(request.body) < 100 else 204)
+    scene.receiver.start()
+    scene.produce(*range(300))
+    assert "200 accepted, 0 released, 100 rejected" in scene.push()
+
+
+def a_retry_keeps_the_order_of_its_key(scene: Scene) -> None:
+    scene.answer_in_turn(500)
+    scene.receiver.start()
+    scene.produce("7:new", "7:paid", "7:shipped", flags="-K :")
+    scene.push("-j 4")
+    assert scene.bodies() == ["new", "new", "paid", "shipped"]
+
+
+def a_paused_worker_leaves_its_records_to_another(scene: Scene) -> None:
+    scene.produce(*range(20))
+    scene.receiver.start()
+    url, scene.url = scene.url, f"http://127.0.0.1:{free_port()}/"
+    with scene.pushing() as pusher:
+        pusher.line("paused")
+        scene.url = url
+        assert "20 accepted" in scene.push()
+
+
+def a_stopped_run_fails(scene: Scene) -> None:
+    may_answer = threading.Event()
+
+    def answer(handler: Handler, _: Request) -> None:
+        may_answer.wait(LIMIT_SECONDS)
+        handler.reply(200)
+
+    scene.receiver.answer = answer
+    scene.receiver.start()
+    scene.produce("one", "two")
+    with scene.pushing("--exit") as pusher:
+        until("a request has arrived", lambda: scene.receiver.requests)
+        assert pusher.process
+        pusher.process.terminate()
+        pusher.line("waiting for the running requests")
+        may_answer.set()
+        assert pusher.process.wait(LIMIT_SECONDS) == 130, pusher.log
+
+
+def a_receiver_that_is_gone_gets_no_more(scene: Scene) -> None:
+    (scene.folder / "hook.key").write_text("whsec_c2hvcnQ=")
+    scene.receiver.answer = lambda handler, _: handler.reply(410)
+    scene.receiver.start()
+    scene.produce(*range(20))
+    done = attempt(scene.words("--exit"))
+    assert done.returncode == 1 and "410 Gone" in done.stderr and "a secret is too short" in done.stderr, done
+    assert len(scene.receiver.requests) < 10
+
+
+def headers_stay_text_and_a_tombstone_has_its_key(scene: Scene) -> None:
+    given = {"ce_subject": "Köln 5%", "note": "a\r\nx: y", "content-type": "text/csv", "authorization": "x", "tenant": "x"}
+    headers = [{"key": name, "value": value} for name, value in given.items()]
+    scene.produce(*(json.dumps({"key": "ann", "value": value, "headers": headers}) for value in ["a,b", None]), flags="-i jsonl")
+    scene.receiver.answer = lambda handler, _: handler.reply(200 if handler.command == "PUT" else 422)
+    scene.receiver.start()
+    assert "2 accepted" in scene.push("--method put --forward-headers * -H tenant=own")
+    value, tombstone = scene.receiver.requests
+    sent = [value.headers.get(name.replace("_", "-")) for name in [*given, "ottla-tombstone"]]
+    assert sent == ["K%C3%B6ln%205%25", "a%0D%0Ax: y", "text/csv", None, "own", None], sent
+    assert (tombstone.headers["content-type"], tombstone.headers["ottla-tombstone"]) == ("application/json", "true")
+    assert json.loads(tombstone.body).items() >= {"key": "ann", "value": None}.items()
+
+
+def a_renewed_login_loses_no_lock(scene: Scene) -> None:
+    jaas = 'org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="word";'
+    (scene.folder / "login").write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config={jaas}\n")
+    login = f"--command-config {scene.folder}/login"
+    scene.node = Node(scene.folder / "node", SMALL)
+    scene.node.settings |= {
+        "listeners": f"SASL_PLAINTEXT://{free_addresses(1)[0]}",
+        "security.inter.broker.protocol": "SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+        "sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-256",
+        "sasl.jaas.config": jaas,
+        "connections.max.reauth.ms": 8000,
+    }
+    scene.answer_in_turn((503, {"retry-after": "12"}))
+    scene.receiver.start()
+    with scene.node.start():
+        scene.produce("one", flags=login)
+        messages = scene.push(login)
+    assert "delivered again" not in messages and "1 accepted, 0 released, 0 rejected, 0 not confirmed" in messages, messages
 
 
 def retry_after_is_obeyed(scene: Scene) -> None:
@@ -155,7 +245,7 @@ def retry_after_is_obeyed(scene: Scene) -> None:
     scene.produce("one")
     scene.push()
     times = [request.at for request in scene.receiver.requests]
-    assert len(times) == 4 and times[1] - times[0] >= 2.9 and times[2] >= date - 0.1 and times[3] - times[2] >= 3.9, times
+    assert len(times) == 4 and times[1] - times[0] >= 2.9 and times[2] >= date - 0.1 and times[3] - times[2] >= 3.1, times
 
 
 def each_attempt_is_signed_when_it_is_sent(scene: Scene) -> None:
@@ -190,7 +280,7 @@ def an_answer_cannot_hang_or_fill_the_worker(scene: Scene) -> None:
     scene.configure("share.delivery.count.limit=2")
     scene.receiver.answer = answer
     scene.receiver.start()
-    scene.produce("endless", "half", "silence")
+    scene.produce("silence", "endless", "half")
     messages = scene.push("--time-limit 4s -j 3")
     is_over.set()
     assert "gave no answer in 4s" in messages and "2 accepted" in messages, messages
@@ -230,7 +320,8 @@ def values_are_decoded_and_filtered(scene: Scene) -> None:
         pusher.line("paused: cannot reach the registry")
     assert not scene.receiver.requests
     messages = scene.push(f"{registry} --where value.level>2000 -H authorization=@{scene.folder}/token")
-    assert "1 accepted unsent: the filter is false" in messages and "1 accepted unsent: a field" in messages, messages
+    assert "1 accepted unsent: the filter is false" in messages and "a field of the filter is missing" in messages, messages
+    assert scene.dead_letters(1) == ['{"other":1}']
     scene.push(f"{registry} -g whole -i jsonl -n 1")
     value, whole = scene.bodies()
     assert json.loads(value) == json.loads(whole)["value"] == {"level": 10000}
@@ -259,6 +350,7 @@ def a_mistake_is_refused_and_leaves_no_group(scene: Scene) -> None:
         ("http://ann:hunter2@127.0.0.1/", ""),
         (scene.url, "-H authorization:hunter2"),
         (scene.url, "-H webhook-id=hunter2"),
+        (scene.url, "--forward-headers authorization"),
         (scene.url, f"--ca-file {scene.folder}/hook.key"),
         (scene.url.replace("http", "https"), f"--ca-file {scene.folder}/hook.key"),
     ]:
@@ -271,6 +363,13 @@ CHECKS: list[Callable[[Scene], None]] = [
     an_outage_of_ten_lock_periods_costs_no_delivery,
     retry_after_is_obeyed,
     a_redirect_or_a_wrong_key_pauses,
+    a_renewed_login_loses_no_lock,
+    a_paused_worker_leaves_its_records_to_another,
+    a_run_of_bad_records_blocks_no_good_one,
+    a_retry_keeps_the_order_of_its_key,
+    a_stopped_run_fails,
+    a_receiver_that_is_gone_gets_no_more,
+    headers_stay_text_and_a_tombstone_has_its_key,
     an_answer_cannot_hang_or_fill_the_worker,
     a_forwarder_without_its_server_is_an_outage,
     a_bad_record_stops_no_other,

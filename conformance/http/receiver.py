@@ -41,7 +41,7 @@ class Handler(BaseHTTPRequestHandler):
         self.server.receiver.requests.append(request)
         self.server.receiver.answer(self, request)
 
-    do_GET = do_POST
+    do_GET = do_PUT = do_POST
 
     def reply(self, status: int, headers: Mapping[str, str] | None = None) -> None:
         """The body repeats the path, as the error pages of many frameworks do."""

@@ -14,6 +14,7 @@ use crate::exit::Exit;
 
 pub(super) mod show;
 mod originals;
+mod current_values;
 mod redrive;
 mod reset;
 mod start;
@@ -39,9 +40,10 @@ pub enum QueueCommand {
     Work(work::WorkFlags),
     /// Post each committed record of a topic to a URL, at least once.
     ///
-    /// An answer with 2xx accepts the record. 400, 413, 415 and 422 make it a dead letter. 500 or no answer gives it back for
-    /// another try, ten in all. Any other status, or no connection, pauses the worker until the receiver is back, and costs no
-    /// try; with --exit it fails after five minutes. Redirects are not followed.
+    /// An answer with 2xx accepts the record. If a record fails while others pass, 400, 413, 415 and 422 make it a dead letter,
+    /// and anything else gives it back for another try, ten in all. Several failures in a row, or no connection, pause the worker
+    /// until the receiver is back, and cost no try; with --exit it fails after five minutes. A new group keeps the order of each
+    /// key. Redirects are not followed.
     Push(push::PushFlags),
     /// Send a share group's dead letters back to their topics. The next run sends only new ones.
     Redrive(redrive::RedriveFlags),

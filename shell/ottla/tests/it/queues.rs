@@ -143,6 +143,37 @@ fn a_redrive_tells_topics_of_one_name_apart_and_keeps_its_place_when_it_fails() 
 }
 
 #[test]
+fn a_redrive_changes_no_key_of_a_compacted_topic() {
+    prints(
+        r#"ottla topic create state -c cleanup.policy=compact > /dev/null
+        printf 'ann:old\nbob:old\ncid:old\n' | ottla produce state -K :
+        ottla queue work state --exit --dead-letters -- sh -c 'exit 65' 2> /dev/null
+        ottla consume dlq.state --from beginning -n 3 > /dev/null
+        printf '{"key":"ann","value":"new"}\n{"key":"bob","value":null}\n' | ottla produce state -i jsonl
+        ottla queue redrive state-workers 2>&1
+        ottla consume state --from 5 --exit -o jsonl | grep -o '"key":"[a-z]*"'"#,
+        r#"dead letters sent back: 1
+note: 2 dead letters are not sent, because their keys have newer values or are erased
+"key":"cid"
+"#,
+    );
+}
+
+#[test]
+fn a_redrive_compresses_a_record_that_does_not_fit_otherwise() {
+    prints(
+        r#"setting errors.deadletterqueue.topic.name=dlq.jobs
+        ottla config set max.message.bytes=10000 --topic jobs > /dev/null
+        head -c 50000 /dev/zero | tr '\0' a | ottla produce jobs -z gzip
+        ottla queue work jobs --exit -- sh -c 'exit 65' 2> /dev/null
+        ottla consume dlq.jobs --from beginning -n 1 > /dev/null
+        ottla queue redrive jobs-workers
+        ottla queue work jobs -n 1 -- wc -c | tr -d ' '"#,
+        "dead letters sent back: 1\n50000\n",
+    );
+}
+
+#[test]
 fn a_group_that_began_at_the_end_gets_the_jobs_of_an_added_partition() {
     prints(
         r#"echo old | ottla produce jobs

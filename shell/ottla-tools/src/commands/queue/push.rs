@@ -21,6 +21,7 @@ use crate::units;
 mod files;
 mod signature;
 mod answer;
+mod forwarding;
 mod payload;
 mod receiver;
 
@@ -41,7 +42,8 @@ pub struct PushFlags {
     /// The body of a request.
     #[arg(short, long, value_enum, default_value_t)]
     input: PayloadForm,
-    /// Send only records for which this CEL expression is true: 'value.level == "high"'. The others are accepted unsent.
+    /// Send only records for which this CEL expression is true: 'value.level == "high"'. The others are accepted unsent. A
+    /// record that it cannot judge becomes a dead letter.
     #[arg(long = "where", value_name = "FILTER", value_parser = FilterParser, allow_hyphen_values = true)]
     filter: Option<RecordFilter>,
     /// Sign requests as Standard Webhooks prescribes, with each secret of this file: whsec_ and base64, one in a line.
@@ -50,10 +52,16 @@ pub struct PushFlags {
     /// Add this header to each request. NAME=@FILE reads the value from a file.
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
     headers: Vec<String>,
+    /// Send these headers of the record as HTTP headers. A name may end with *. For CloudEvents: 'ce_*,content-type'.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    forward_headers: Vec<String>,
+    /// The method of the requests.
+    #[arg(long, default_value = "POST", value_parser = ["POST", "PUT", "PATCH"], ignore_case = true)]
+    method: String,
     /// Trust the CAs of this PEM file, besides those of the system.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Give a record back if its request has no answer after this time.
+    /// A request has failed if it has no answer after this time.
     #[arg(long, value_name = "SECONDS", default_value = "30s", value_parser = units::seconds)]
     time_limit: Duration,
     /// The topic for the records that the group gives up, which is created if it is missing. By default dlq.TOPIC.
@@ -88,8 +96,8 @@ pub(super) async fn run(env: OsEnv, flags: &PushFlags) -> CommandResult {
     result
 }
 
-/// Configures the share group with `read_committed`, a dead-letter topic, a back-off and a limit of ten delivery attempts. Settings
-/// that the group already has are kept.
+/// Configures the share group with `read_committed`, a dead-letter topic, a back-off, the order of each key and a limit of ten
+/// delivery attempts. Settings that the group already has are kept.
 async fn prepare(admin: &Admin<OsEnv>, flags: &PushFlags) -> CommandResult<PreparedQueue> {
     let topic = Str::from(&flags.topic);
     let group = Str::from(flags.group.clone().unwrap_or_else(|| format!("{topic}-push")));
@@ -100,6 +108,7 @@ async fn prepare(admin: &Admin<OsEnv>, flags: &PushFlags) -> CommandResult<Prepa
     setup::set_usual_isolation(admin, &group, settings.as_ref()).await?;
     let is_new = admin.share_group_offsets(&group).await?.is_empty();
     if is_new {
+        setup::set_order_by_key(admin, &group, settings.as_ref()).await?;
         setup::set_ten_deliveries(admin, &group, settings.as_ref()).await?;
     }
     setup::choose_backoff(admin, &group, settings.as_ref(), flags.worker.backoff, is_new).await?;
@@ -129,7 +138,7 @@ impl JobKind for RequestJobs {
         let payloads = Arc::clone(&self.payloads);
         async move {
             match payloads.build(&record).await {
-                Ok(payload) => receiver.post(&id, payload).await,
+                Ok(payload) => receiver.send(&id, &record, payload).await,
                 Err(outcome) => outcome,
             }
         }

@@ -2,21 +2,26 @@
 //! group stores how far the dead-letter topic has been processed.
 
 use std::cmp::Reverse;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use clap::Args;
+use ottla_client::admin::Resource;
 use ottla_client::{
     Admin, ConsumedRecord, Consumer, ConsumerOptions, Delivery, Isolation, OffsetSpec, Producer,
     ProducerOptions, ProducerRecord, TopicPartition,
 };
 use ottla_env::os::{OsEnv, shutdown_signal};
-use ottla_protocol::Str;
+use ottla_protocol::records::Compression;
+use ottla_protocol::{ErrorCode, Str};
 
 use super::super::position::{self, Position};
 use super::super::{ClusterFlags, CommandResult, Failure, consume};
+use super::current_values::CurrentValues;
 use super::originals::OriginalRecords;
+use super::setup::{MESSAGE_BYTES_KEY, number_in, value_in};
 use crate::exit::Exit;
 use crate::output::{self, escape_control};
 
@@ -67,9 +72,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
     };
     let mut dead_letters = Consumer::new(client.clone(), options);
     dead_letters.assign(partitions);
-    // Do not limit the size here: the topics have their own limits, and have accepted these records before.
-    let options = ProducerOptions { request_bytes_max: usize::MAX, ..ProducerOptions::default() };
-    let producer = Producer::new(client.clone(), options)?;
+    let producer = new_producer(&admin, Compression::None)?;
     let originals = OriginalRecords::new(client);
     let mut redrive = Redriver {
         flags,
@@ -80,13 +83,21 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
         originals,
         seen_origins: BTreeSet::new(),
         started_partitions: BTreeSet::new(),
+        targets: BTreeMap::new(),
         sent: 0,
+        superseded: 0,
         gone: 0,
         mirrored: 0,
     };
     let ended = redrive.run(&mut dead_letters).await;
     let verb = if flags.dry_run { "to send" } else { "sent" };
     output::print(&format!("dead letters {verb} back: {}\n", redrive.sent));
+    if redrive.superseded > 0 {
+        output::eprint_line(&format!(
+            "note: {} dead letters are not sent, because their keys have newer values or are erased",
+            redrive.superseded
+        ));
+    }
     match (ended?, redrive.gone) {
         _ if redrive.mirrored > 0 => Err(Failure::Other(format!(
             "{} dead letters have no copy of their record, and come from another cluster; redrive them there",
@@ -97,6 +108,73 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
             "{gone} dead letters have no copy of their record, and the record is gone; set the group's \
              errors.deadletterqueue.copy.record.enable"
         ))),
+    }
+}
+
+fn new_producer(admin: &Admin<OsEnv>, compression: Compression) -> CommandResult<Producer<OsEnv>> {
+    // Do not limit the size here: the topics have their own limits, and have accepted these records before.
+    let options = ProducerOptions {
+        request_bytes_max: usize::MAX,
+        compression,
+        ..ProducerOptions::default()
+    };
+    Ok(Producer::new(admin.client().clone(), options)?)
+}
+
+/// A topic to which dead letters are sent.
+struct RedriveTarget {
+    /// `max.message.bytes`, or `None` if the user may not read the topic's settings.
+    message_bytes_max: Option<usize>,
+    /// `None` unless the topic is known to be compacted.
+    current_values: Option<CurrentValues>,
+}
+
+impl RedriveTarget {
+    async fn describe(admin: &Admin<OsEnv>, topic: &Str) -> CommandResult<RedriveTarget> {
+        let settings = match admin.describe_configs(&Resource::Topic(topic.clone())).await {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
+            settings => settings?,
+        };
+        let is_compacted =
+            value_in(&settings, "cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        Ok(RedriveTarget {
+            message_bytes_max: number_in(&settings, MESSAGE_BYTES_KEY),
+            current_values: is_compacted.then(|| CurrentValues::new(admin, topic)).transpose()?,
+        })
+    }
+
+    /// Whether sending the record back to its own topic would change the value of its key.
+    async fn supersedes(
+        &mut self,
+        admin: &Admin<OsEnv>,
+        record: &ProducerRecord,
+    ) -> CommandResult<bool> {
+        match (&record.key, &mut self.current_values) {
+            (Some(key), Some(values)) => {
+                Ok(!values.contains(admin, key, record.value.as_deref()).await?)
+            }
+            (Some(_), None) if self.message_bytes_max.is_none() => Err(Failure::Other(format!(
+                "cannot tell whether {} is compacted, where a dead letter could overwrite a newer value: \
+                 allow DESCRIBE_CONFIGS on it, or choose another topic with --to",
+                record.topic
+            ))),
+            _ => Ok(false),
+        }
+    }
+
+    fn may_need_compression(&self, record: &ProducerRecord) -> bool {
+        // These are above the bytes that the format adds to a batch with one record, and to a header.
+        const BATCH_OVERHEAD: usize = 100;
+        const HEADER_OVERHEAD: usize = 10;
+        let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let headers = record
+            .headers
+            .iter()
+            .map(|(name, value)| name.len() + length(value.as_deref()) + HEADER_OVERHEAD);
+        let bytes = length(record.key.as_deref())
+            + length(record.value.as_deref())
+            + headers.sum::<usize>();
+        bytes + BATCH_OVERHEAD > self.message_bytes_max.unwrap_or(1 << 20)
     }
 }
 
@@ -113,7 +191,10 @@ struct Redriver<'a> {
     seen_origins: BTreeSet<(TopicPartition, i64, u64)>,
     /// The partitions of the dead-letter topic from which this run has already resent a record.
     started_partitions: BTreeSet<i32>,
+    targets: BTreeMap<Str, RedriveTarget>,
     sent: u64,
+    /// The number of dead letters whose keys have changed in a compacted topic.
+    superseded: u64,
     gone: u64,
     /// The number of dead letters that cannot be resent because they were mirrored from another cluster: they contain no copy of
     /// the record, and their offsets refer to that cluster.
@@ -190,7 +271,20 @@ impl Redriver<'_> {
     /// Starts resending one dead letter. Returns its delivery if that is still in flight.
     async fn begin(&mut self, dead_letter: &ConsumedRecord) -> CommandResult<Option<Delivery>> {
         let Some(record) = self.record_to_resend(dead_letter).await? else { return Ok(None) };
-        if !self.flags.dry_run {
+        let target = match self.targets.entry(record.topic.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(RedriveTarget::describe(self.admin, &record.topic).await?)
+            }
+        };
+        let goes_back = header(dead_letter, "topic") == Some(&*record.topic);
+        if goes_back && target.supersedes(self.admin, &record).await? {
+            self.superseded += 1;
+            return Ok(None);
+        }
+        if !self.flags.dry_run && target.may_need_compression(&record) {
+            self.send_large(record).await?;
+        } else if !self.flags.dry_run {
             let delivery = self.producer.send(record).await?;
             if !self.started_partitions.insert(dead_letter.partition) {
                 return Ok(Some(delivery));
@@ -201,6 +295,18 @@ impl Redriver<'_> {
         }
         self.sent += 1;
         Ok(None)
+    }
+
+    /// Sends a record that may fit into its topic only when it is compressed. Gzip goes before zstd, because all clients read it.
+    async fn send_large(&self, record: ProducerRecord) -> CommandResult<()> {
+        self.producer.flush().await;
+        let mut sent = self.producer.send_and_wait(record.clone()).await;
+        for compression in [Compression::Gzip, Compression::Zstd] {
+            if sent.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::MessageTooLarge)) {
+                sent = new_producer(self.admin, compression)?.send_and_wait(record.clone()).await;
+            }
+        }
+        Ok(sent.map(drop)?)
     }
 
     /// The record to send for a dead letter. `None` if the dead letter belongs to another group or is a duplicate, or if its

@@ -23,8 +23,9 @@ pub(super) struct WorkerSettings {
 }
 
 const DELIVERY_LIMIT_KEY: &str = "share.delivery.count.limit";
+const ORDER_KEY: &str = "ottla.share.order.by.key";
 const TAKES_DEAD_LETTERS_KEY: &str = "errors.deadletterqueue.group.enable";
-const MESSAGE_BYTES_KEY: &str = "max.message.bytes";
+pub(super) const MESSAGE_BYTES_KEY: &str = "max.message.bytes";
 /// A new dead-letter topic allows batches this much larger than its source topic does, to leave room for the added headers.
 const HEADER_ROOM: i32 = 64 << 10;
 
@@ -45,6 +46,10 @@ impl WorkerSettings {
             own.retain(|(key, _)| *key != DEAD_LETTER_KEY);
         }
         Ok(Some(WorkerSettings { own, delivery_limit }))
+    }
+
+    pub(super) fn orders_by_key(&self) -> bool {
+        setting(&self.own, ORDER_KEY).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     pub(super) fn dead_letter_topic(&self) -> Option<Str> {
@@ -94,6 +99,16 @@ pub(super) async fn set_ten_deliveries(
 ) -> CommandResult<()> {
     let risk = "a record gets as many deliveries as the brokers' default says";
     set_if_missing(admin, group, settings, DELIVERY_LIMIT_KEY, "10", risk).await
+}
+
+/// Lets a new group deliver the records of a key in their order. Otherwise a retry would arrive after its successors.
+pub(super) async fn set_order_by_key(
+    admin: &Admin<OsEnv>,
+    group: &Str,
+    settings: Option<&WorkerSettings>,
+) -> CommandResult<()> {
+    let risk = "the records of a key may arrive out of order";
+    set_if_missing(admin, group, settings, ORDER_KEY, "true", risk).await
 }
 
 /// Sets a key of the group unless it is set already. The worker also runs without it, so a rejected change only causes a warning
@@ -248,10 +263,10 @@ async fn replication_factor(admin: &Admin<OsEnv>, source: &Str) -> CommandResult
     Ok(replicas.and_then(|count| i16::try_from(count).ok()).filter(|count| *count > 1))
 }
 
-fn value_in<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a Str> {
+pub(super) fn value_in<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a Str> {
     entries.iter().find(|entry| entry.name == name)?.value.as_ref()
 }
 
-fn number_in<T: std::str::FromStr>(entries: &[ConfigEntry], name: &str) -> Option<T> {
+pub(super) fn number_in<T: std::str::FromStr>(entries: &[ConfigEntry], name: &str) -> Option<T> {
     value_in(entries, name)?.parse().ok()
 }

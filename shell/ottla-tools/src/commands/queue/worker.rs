@@ -1,11 +1,7 @@
 //! The loop of `queue work` and `queue push`: acquires records of a share group, runs a job for each, renews their locks, and
 //! acknowledges them. A job is one run of the user's command, or one HTTP request.
-//!
-//! Releasing a record uses up one of its delivery attempts. If the worker released records during an outage of the service that the
-//! jobs need, a short outage would use up all attempts of all records. So the worker keeps those records locked, acquires no new
-//! ones, and retries one job from time to time. That job is called the probe.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -26,11 +22,13 @@ use crate::units;
 
 mod job;
 mod outage;
+mod dispatcher;
 mod acknowledging;
+mod pausing;
 mod ending;
 
-pub(super) use job::{JobKind, JobOutcome};
-use outage::Outage;
+use dispatcher::Dispatcher;
+pub(super) use job::{JobKind, JobOutcome, ServiceFailure, ServiceFailureKind};
 
 #[derive(Debug, Args)]
 pub(super) struct WorkerFlags {
@@ -45,7 +43,7 @@ pub(super) struct WorkerFlags {
     #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
     pub(super) backoff: Option<Duration>,
     /// Stop when the group has finished all records instead of waiting for more. The exit code is 1 if a record failed at
-    /// its last delivery, and the group keeps no dead letters. It also fails if the topic is deleted.
+    /// its last delivery, and the group keeps no dead letters. It also fails if the topic is deleted, or if a signal stops it.
     #[arg(short, long)]
     exit: bool,
     /// Stop after this many deliveries.
@@ -85,6 +83,8 @@ pub(super) async fn run(
         jobs,
         renew_at: env.now(),
         settings_at: env.now(),
+        active_at: env.now(),
+        hand_over_at: env.now(),
         env,
         admin,
         group,
@@ -93,11 +93,8 @@ pub(super) async fn run(
         settings,
         consumer,
         running: BTreeMap::new(),
-        waiting: VecDeque::new(),
-        outage: None,
-        probe: None,
+        dispatcher: Dispatcher::new(),
         outcome_sender,
-        next_number: 0,
         taken: 0,
         has_left: false,
         tally: AckTally::default(),
@@ -126,14 +123,14 @@ struct Worker<'a, J> {
     consumer: ShareConsumer<OsEnv>,
     /// The running jobs by their numbers.
     running: BTreeMap<usize, (LockedRecord, Task)>,
-    /// Locked records whose jobs wait for the end of an outage, or for their start.
-    waiting: VecDeque<LockedRecord>,
-    outage: Option<Outage>,
-    /// The number of the job that tests whether the outage is over.
-    probe: Option<usize>,
+    /// Holds the other locked records.
+    dispatcher: Dispatcher<LockedRecord>,
     /// Each running job sends one message, with its number.
     outcome_sender: mpsc::UnboundedSender<(usize, JobOutcome)>,
-    next_number: usize,
+    /// The last time at which a job has started or ended.
+    active_at: MonoTime,
+    /// The earliest time at which a paused worker looks for other members again.
+    hand_over_at: MonoTime,
     /// The deliveries that count towards `-n`.
     taken: usize,
     renew_at: MonoTime,
@@ -179,7 +176,7 @@ impl<J: JobKind> Worker<'_, J> {
     }
 
     fn has_records(&self) -> bool {
-        !self.running.is_empty() || !self.waiting.is_empty()
+        !self.running.is_empty() || self.dispatcher.records().next().is_some()
     }
 
     /// The number of records that the worker may still take before it stops.
@@ -190,16 +187,8 @@ impl<J: JobKind> Worker<'_, J> {
         }
     }
 
-    /// The number of jobs that may start now. During an outage, only the one job that probes the service may start.
     fn free_slots(&self) -> usize {
-        let free = usize::from(self.flags.jobs).saturating_sub(self.running.len());
-        match &self.outage {
-            None => free,
-            Some(outage) if self.probe.is_none() && self.env.now() >= outage.retry_at => {
-                free.min(1)
-            }
-            Some(_) => 0,
-        }
+        usize::from(self.flags.jobs).saturating_sub(self.running.len())
     }
 
     fn start_waiting(&mut self) {
@@ -207,19 +196,15 @@ impl<J: JobKind> Worker<'_, J> {
             return self.release_waiting();
         }
         while self.free_slots() > 0
-            && let Some(record) = self.waiting.pop_front()
+            && let Some((number, record)) = self.dispatcher.start_next(self.env.now())
         {
-            let number = self.next_number;
             let job = self.jobs.start(&record);
             let sender = self.outcome_sender.clone();
             let task = self.env.spawn("queue-job", async move {
                 let _ = sender.send((number, job.await));
             });
-            self.next_number += 1;
+            self.active_at = self.env.now();
             self.running.insert(number, (record, task));
-            if self.outage.is_some() {
-                self.probe = Some(number);
-            }
         }
     }
 
@@ -228,11 +213,18 @@ impl<J: JobKind> Worker<'_, J> {
         let outcomes = self.consumer.take_ack_outcomes();
         self.count(&outcomes);
         self.watch_outage();
-        if self.records_left() == 0 && (self.ending.is_some() || self.outage.is_none()) {
+        self.hand_over().await;
+        let now = self.env.now();
+        let wanted = self.dispatcher.wanted(now, self.free_slots()).min(self.records_left());
+        let suspected_for = self.dispatcher.suspected_for(now).filter(|_| self.running.is_empty());
+        if suspected_for.is_some_and(|time| wanted == 0 || time >= COMPARISON_MAX) {
+            self.decide_without_comparison();
+            return Ok(());
+        }
+        if self.records_left() == 0 && (self.ending.is_some() || self.dispatcher.outage.is_none()) {
             return self.drain().await;
         }
-        let free = self.free_slots().saturating_sub(self.waiting.len()).min(self.records_left());
-        if free == 0 {
+        if wanted == 0 {
             self.wait_for_jobs().await;
             return Ok(());
         }
@@ -241,9 +233,14 @@ impl<J: JobKind> Worker<'_, J> {
             self.consumer.subscribe([&self.topic]);
         }
         // The poll also sends the acknowledgements. A separate commit would block if one leader hangs.
+        if !self.running.is_empty()
+            && self.settings.as_ref().is_some_and(WorkerSettings::orders_by_key)
+        {
+            return self.poll_briefly(wanted).await;
+        }
         let is_idle = !self.has_records();
         let wait = if is_idle && !self.flags.exit { IDLE_POLL } else { BUSY_POLL };
-        let polled = self.consumer.poll_up_to(free, wait).await;
+        let polled = self.consumer.poll_up_to(wanted, wait).await;
         let may_end =
             is_idle && self.flags.exit && !polled.as_ref().is_ok_and(|all| !all.is_empty());
         if may_end {
@@ -253,6 +250,20 @@ impl<J: JobKind> Worker<'_, J> {
         if may_end && start::is_finished(&self.admin, &self.group, &self.topic).await? {
             self.ending = Some(Ok(Exit::Done));
         }
+        if records.is_empty() && suspected_for.is_some() {
+            self.decide_without_comparison();
+        }
+        self.take(records);
+        Ok(())
+    }
+
+    /// Polls while jobs run in a group that orders by key. The next record of a key is free once the last one is acknowledged, and
+    /// an acknowledgement waits for the fetch in flight. So the worker waits between its fetches, and not in them.
+    async fn poll_briefly(&mut self, wanted: usize) -> CommandResult<()> {
+        let records = self.consumer.poll_up_to(wanted, BRIEF_POLL).await?;
+        if records.is_empty() {
+            self.env.sleep(self.env.now().since(self.active_at).min(BUSY_POLL / 2)).await;
+        }
         self.take(records);
         Ok(())
     }
@@ -261,8 +272,12 @@ impl<J: JobKind> Worker<'_, J> {
     async fn wait_for_jobs(&mut self) {
         let outcomes = self.consumer.commit().await;
         self.count(&outcomes);
-        if self.outage.is_none() {
+        if self.dispatcher.outage.is_none() {
             return std::future::pending().await;
+        }
+        // Do not leave between the probes of one round.
+        if self.env.now().since(self.active_at) >= IDLE_POLL {
+            self.leave();
         }
         // A fetch may have been in flight when the outage began. The locks of its records must be renewed too, or each of them
         // would lose a delivery attempt.
@@ -279,14 +294,19 @@ impl<J: JobKind> Worker<'_, J> {
             self.plan_renewal();
         }
         self.taken += records.len();
-        self.waiting.extend(records);
+        self.dispatcher.add(records);
+    }
+
+    /// Leaves the partitions to the other workers, and keeps the locks.
+    fn leave(&mut self) {
+        if !std::mem::replace(&mut self.has_left, true) {
+            self.consumer.unsubscribe();
+        }
     }
 
     /// Keeps the locks of the records in progress, and leaves all other records to the other workers.
     async fn drain(&mut self) -> CommandResult<()> {
-        if !std::mem::replace(&mut self.has_left, true) {
-            self.consumer.unsubscribe();
-        }
+        self.leave();
         // Release the records of a fetch that was still in flight. Errors are ignored, because the worker does not want those
         // records.
         for record in self.consumer.poll(IDLE_POLL).await.unwrap_or_default() {
@@ -295,33 +315,9 @@ impl<J: JobKind> Worker<'_, J> {
         Ok(())
     }
 
-    /// Reports an outage when that is due, and ends a run with `--exit` if the outage lasts too long.
-    fn watch_outage(&mut self) {
-        let now = self.env.now();
-        let Some(outage) = &mut self.outage else { return };
-        let seconds = outage.duration(now).as_secs();
-        if self.flags.exit && outage.is_too_long(now) {
-            let text = format!("gave up after {seconds} s: {}", outage.cause);
-            self.ending.get_or_insert(Err(Failure::Other(text)));
-        } else if outage.take_report(now) {
-            let since = if seconds == 0 { String::new() } else { format!(" for {seconds} s") };
-            output::eprint_line(&format!(
-                "warning: paused{since}: {}; while this worker runs, the records wait and lose no delivery",
-                outage.cause
-            ));
-        }
-    }
-
-    fn end_outage(&mut self) {
-        if let Some(outage) = self.outage.take() {
-            let seconds = outage.duration(self.env.now()).as_secs();
-            output::eprint_line(&format!("resumed after {seconds} s"));
-        }
-    }
-
     fn renew(&mut self) {
         let running = self.running.values_mut().map(|(record, _)| record);
-        running.chain(&mut self.waiting).for_each(|record| self.consumer.renew(record));
+        running.chain(self.dispatcher.records_mut()).for_each(|record| self.consumer.renew(record));
         self.plan_renewal();
     }
 
@@ -336,5 +332,8 @@ impl<J: JobKind> Worker<'_, J> {
 /// in flight.
 const IDLE_POLL: Duration = Duration::from_millis(500);
 const BUSY_POLL: Duration = Duration::from_millis(100);
+const BRIEF_POLL: Duration = Duration::from_millis(1);
+/// The longest time for which a failed record waits while the filter skips all others.
+const COMPARISON_MAX: Duration = Duration::from_secs(5);
 /// The time limit of a request that only improves a message.
 const OPTIONAL_REQUEST_MAX: Duration = Duration::from_secs(2);

@@ -6,29 +6,32 @@ use hyper::StatusCode;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
-use crate::commands::queue::worker::JobOutcome;
+use crate::commands::queue::worker::{JobOutcome, ServiceFailure, ServiceFailureKind};
 
-/// Only a status that blames the request's body makes the worker reject the record. A wrong API key, a missing route or a redirect
-/// to a login page would affect every record, so they pause the worker until somebody has fixed the cause.
+/// Only 2xx accepts a record. A redirect may lead to a login page, which would answer 200 to anything.
 pub(super) fn outcome(
     receiver: &str,
     status: StatusCode,
     retry_after: Option<Duration>,
 ) -> JobOutcome {
-    let cause = |advice: &str| {
-        let reason = status.canonical_reason().map(|text| format!(" {text}")).unwrap_or_default();
-        format!("{receiver} answers {}{reason}{advice}", status.as_u16())
+    let (kind, advice) = match status.as_u16() {
+        200..=299 => return JobOutcome::Accept,
+        400 | 415 => (ServiceFailureKind::BadRequest, ""),
+        413 | 422 => (ServiceFailureKind::Invalid, ""),
+        500 => (ServiceFailureKind::Internal, ""),
+        429 => (ServiceFailureKind::Throttled, ""),
+        410 => (ServiceFailureKind::Gone, " (it wants no more records at this URL)"),
+        300..=399 => {
+            (ServiceFailureKind::Other, " (redirects are not followed, so give the final URL)")
+        }
+        401 | 403 => (ServiceFailureKind::Other, " (check --secret-file and -H)"),
+        404 => (ServiceFailureKind::Other, " (check the URL)"),
+        405 => (ServiceFailureKind::Other, " (check the URL and --method)"),
+        _ => (ServiceFailureKind::Other, ""),
     };
-    let unavailable = |advice: &str| JobOutcome::Unavailable { cause: cause(advice), retry_after };
-    match status.as_u16() {
-        200..=299 => JobOutcome::Accept,
-        400 | 413 | 415 | 422 => JobOutcome::Reject(cause("")),
-        500 => JobOutcome::Release(cause("")),
-        300..=399 => unavailable(" (redirects are not followed, so give the final URL)"),
-        401 | 403 => unavailable(" (check --secret-file and -H)"),
-        404 | 405 | 410 => unavailable(" (check the URL)"),
-        _ => unavailable(""),
-    }
+    let reason = status.canonical_reason().map(|text| format!(" {text}")).unwrap_or_default();
+    let cause = format!("{receiver} answers {}{reason}{advice}", status.as_u16());
+    JobOutcome::Failed(ServiceFailure { kind, cause, retry_after })
 }
 
 /// The wait that a `Retry-After` header asks for, in seconds or as a date (RFC 9110, 10.2.3). `None` if it is neither.
@@ -46,21 +49,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_five_statuses_cost_a_record_anything() {
+    fn only_2xx_accepts_and_every_failure_keeps_its_retry_after() {
+        let wait = Some(Duration::from_secs(3));
         let mut accepted = Vec::new();
-        let mut rejected = Vec::new();
-        let mut released = Vec::new();
+        let mut invalid = Vec::new();
         for code in 100..1000 {
-            match outcome("http://a", StatusCode::from_u16(code).unwrap(), None) {
+            match outcome("http://a", StatusCode::from_u16(code).unwrap(), wait) {
                 JobOutcome::Accept => accepted.push(code),
-                JobOutcome::Reject(_) => rejected.push(code),
-                JobOutcome::Release(_) => released.push(code),
-                other => assert!(matches!(other, JobOutcome::Unavailable { .. }), "{code}"),
+                JobOutcome::Failed(failure) => {
+                    assert_eq!(failure.retry_after, wait);
+                    invalid.extend(
+                        matches!(
+                            failure.kind,
+                            ServiceFailureKind::Invalid | ServiceFailureKind::BadRequest
+                        )
+                        .then_some(code),
+                    );
+                }
+                other => panic!("{code}: {other:?}"),
             }
         }
         assert_eq!(accepted, Vec::from_iter(200..300));
-        assert_eq!(rejected, [400, 413, 415, 422]);
-        assert_eq!(released, [500]);
+        assert_eq!(invalid, [400, 413, 415, 422]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Makes the body of a request from a record: decodes it by its schema, and applies the filter.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,14 +15,14 @@ use serde::de::IgnoredAny;
 use super::PushFlags;
 use crate::commands::decoding::{DecodedPart, JsonStyleFlag, RecordDecoder};
 use crate::commands::filtering::with_view;
-use crate::commands::queue::worker::JobOutcome;
+use crate::commands::queue::worker::{JobOutcome, ServiceFailureKind};
 use crate::commands::registry::{RegistryClient, RegistryFlags};
 use crate::commands::{ClusterFlags, CommandResult, Format, record_json};
 use crate::output::{self, escape_control};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
 pub(super) enum PayloadForm {
-    /// The record's value: as JSON if it has a schema, and otherwise byte for byte.
+    /// The record's value: as JSON if it has a schema, and otherwise byte for byte. A tombstone is sent as with jsonl.
     #[default]
     Value,
     /// JSON with key, value and headers, as `ottla consume --decode -o jsonl` writes it.
@@ -31,6 +32,8 @@ pub(super) enum PayloadForm {
 pub(super) struct RequestBody {
     pub(super) content_type: &'static str,
     pub(super) body: Bytes,
+    /// Whether the body is the value as it is stored, so that the record's header `content-type` describes it.
+    pub(super) is_unchanged: bool,
 }
 
 pub(super) struct PayloadBuilder {
@@ -46,15 +49,14 @@ pub(super) struct PayloadBuilder {
     client: Client<OsEnv>,
     registry: RegistryFlags,
     connection: ClusterFlags,
-    filtered: Mutex<FilteredCounts>,
+    /// The number of records that the filter has excluded. They are accepted without a request.
+    filtered: AtomicU64,
 }
 
-/// Counts the records that the filter excluded. They are acknowledged as accepted without an HTTP request.
-#[derive(Default)]
-struct FilteredCounts {
-    no_match: u64,
-    missing_field: u64,
-    failed: u64,
+impl RequestBody {
+    fn json(body: Bytes) -> RequestBody {
+        RequestBody { content_type: JSON, body, is_unchanged: false }
+    }
 }
 
 impl PayloadBuilder {
@@ -70,7 +72,7 @@ impl PayloadBuilder {
             client,
             registry: flags.registry.clone(),
             connection: flags.connection.clone(),
-            filtered: Mutex::default(),
+            filtered: AtomicU64::new(0),
         };
         if !flags.raw {
             *builder.decoder.get_mut() = Some(builder.new_decoder()?);
@@ -83,25 +85,18 @@ impl PayloadBuilder {
     /// # Errors
     /// If no request is to be sent for this record, the error is the outcome of its job.
     pub(super) async fn build(&self, record: &ConsumedRecord) -> Result<RequestBody, JobOutcome> {
-        let parts = self.decode(record).await.map_err(|failure| JobOutcome::Unavailable {
-            cause: format!("{} (--raw asks no registry)", failure.text()),
-            retry_after: None,
+        let parts = self.decode(record).await.map_err(|failure| {
+            let cause = format!("{} (--raw asks no registry)", failure.text());
+            JobOutcome::failed(ServiceFailureKind::Unreachable, cause)
         })?;
-        if let Some(filter) = &self.filter {
-            let verdict = with_view(record, &parts, |view| filter.judge(view));
-            let verdict = verdict.map_err(JobOutcome::Reject)?;
-            if verdict != FilterVerdict::Match {
-                self.count_filtered(record, &verdict);
-                return Err(JobOutcome::Accept);
-            }
-        }
-        if self.form == PayloadForm::Jsonl {
+        self.apply_filter(record, &parts)?;
+        if self.form == PayloadForm::Jsonl || record.value.is_none() {
             let line = record_json::with_decoded(record, &parts, Format::Jsonl);
             let line = line.map_err(|error| JobOutcome::Reject(error.to_string()))?;
-            return Ok(RequestBody { content_type: JSON, body: line.into() });
+            return Ok(RequestBody::json(line.into()));
         }
         if let [_, Some(value)] = parts {
-            return Ok(RequestBody { content_type: JSON, body: value.json.text.into() });
+            return Ok(RequestBody::json(value.json.text.into()));
         }
         let body = record.value.clone().unwrap_or_default();
         let content_type = match std::str::from_utf8(&body) {
@@ -109,20 +104,14 @@ impl PayloadBuilder {
             Ok(_) => "text/plain; charset=utf-8",
             Err(_) => "application/octet-stream",
         };
-        Ok(RequestBody { content_type, body })
+        Ok(RequestBody { content_type, body, is_unchanged: true })
     }
 
     /// Prints how many of the accepted records were not sent.
     pub(super) fn report_filtered(&self) {
-        let counts = self.filtered.lock();
-        for (count, reason) in [
-            (counts.no_match, "the filter is false"),
-            (counts.missing_field, MISSING_FIELD),
-            (counts.failed, "the filter fails"),
-        ] {
-            if count > 0 {
-                output::eprint_line(&format!("note: {count} accepted unsent: {reason}"));
-            }
+        let count = self.filtered.load(Ordering::Relaxed);
+        if count > 0 {
+            output::eprint_line(&format!("note: {count} accepted unsent: the filter is false"));
         }
     }
 
@@ -146,29 +135,36 @@ impl PayloadBuilder {
             *self.forgets_unknown_at.lock() = now + Duration::from_secs(1);
             decoder.forget_unknown();
         }
-        let parts = decoder.decode(record, self.decoded_parts).await?;
+        let [needs_key, needs_value] = self.decoded_parts;
+        let parts =
+            decoder.decode(record, [needs_key || record.value.is_none(), needs_value]).await?;
         *slot = Some(decoder);
         Ok(parts)
     }
 
-    /// The first record of each kind that the filter cannot evaluate is reported at once, because a worker may run for months.
-    fn count_filtered(&self, record: &ConsumedRecord, verdict: &FilterVerdict) {
-        let mut counts = self.filtered.lock();
-        let (count, reason) = match verdict {
-            FilterVerdict::MissingField => (&mut counts.missing_field, Some(MISSING_FIELD)),
-            FilterVerdict::EvalError(reason) => (&mut counts.failed, Some(reason.as_str())),
-            FilterVerdict::Match | FilterVerdict::NoMatch => (&mut counts.no_match, None),
-        };
-        *count += 1;
-        if let (1, Some(reason)) = (*count, reason) {
-            let ConsumedRecord { topic, partition, offset, .. } = record;
-            output::eprint_line(&format!(
-                "warning: {topic}-{partition} offset {offset} is accepted unsent: {}; further such records are only counted",
-                escape_control(reason)
-            ));
+    /// A record that the filter cannot judge may be one that the receiver needs, so it becomes a dead letter. A tombstone has no
+    /// fields to judge, and is sent, because the receiver may hold an earlier value of its key.
+    fn apply_filter(
+        &self,
+        record: &ConsumedRecord,
+        parts: &[Option<DecodedPart>; 2],
+    ) -> Result<(), JobOutcome> {
+        let Some(filter) = &self.filter else { return Ok(()) };
+        match with_view(record, parts, |view| filter.judge(view)).map_err(JobOutcome::Reject)? {
+            FilterVerdict::Match => Ok(()),
+            FilterVerdict::NoMatch => {
+                self.filtered.fetch_add(1, Ordering::Relaxed);
+                Err(JobOutcome::Skip)
+            }
+            _ if record.value.is_none() && filter.reads()[1] => Ok(()),
+            FilterVerdict::MissingField => Err(JobOutcome::Reject(MISSING_FIELD.to_owned())),
+            FilterVerdict::EvalError(reason) => {
+                Err(JobOutcome::Reject(format!("the filter fails: {}", escape_control(&reason))))
+            }
         }
     }
 }
 
 const JSON: &str = "application/json";
-const MISSING_FIELD: &str = "a field of the filter is missing";
+const MISSING_FIELD: &str =
+    "a field of the filter is missing (test an optional field with has() first)";

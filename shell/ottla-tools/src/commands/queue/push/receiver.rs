@@ -5,23 +5,28 @@ use std::time::Duration;
 
 use hyper::header::{CONTENT_TYPE, HOST, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT};
 use hyper::{HeaderMap, Method, Request, Uri};
+use ottla_client::ConsumedRecord;
 use ottla_client::web::{ConnectionPool, RequestFailure, WebAddress};
 use ottla_env::Env as _;
 use ottla_env::os::{OsEnv, read_input};
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 
+use super::forwarding::ForwardedHeaders;
 use super::payload::RequestBody;
 use super::signature::WebhookSigner;
 use super::{PushFlags, answer, files};
-use crate::commands::queue::worker::JobOutcome;
+use crate::commands::queue::worker::{JobOutcome, ServiceFailureKind};
 use crate::commands::{CommandResult, Failure};
+use crate::output;
 
 pub(super) struct Receiver {
     env: OsEnv,
     /// Scheme, host and port. Messages show no more, because many services put a secret into the path or the query.
     origin: String,
     target: Uri,
+    method: Method,
     headers: HeaderMap,
+    forwarded: ForwardedHeaders,
     signer: Option<WebhookSigner>,
     time_limit: Duration,
     pool: ConnectionPool<OsEnv>,
@@ -54,7 +59,10 @@ impl Receiver {
         Ok(Receiver {
             origin: address.origin(),
             target: address.target.parse().map_err(|_| invalid_url())?,
+            method: Method::from_bytes(flags.method.to_ascii_uppercase().as_bytes())
+                .map_err(|error| Failure::Input(error.to_string()))?,
             headers,
+            forwarded: ForwardedHeaders::new(&flags.forward_headers)?,
             signer: flags.secret_file.as_deref().map(read_secrets).transpose()?,
             time_limit: flags.time_limit,
             pool: ConnectionPool::new(env.clone(), address, tls),
@@ -63,12 +71,30 @@ impl Receiver {
     }
 
     /// Each attempt is signed when it is sent, because receivers refuse a timestamp that is older than a few minutes.
-    pub(super) async fn post(&self, id: &str, payload: RequestBody) -> JobOutcome {
+    pub(super) async fn send(
+        &self,
+        id: &str,
+        record: &ConsumedRecord,
+        payload: RequestBody,
+    ) -> JobOutcome {
         let timestamp = self.env.wall_ms() / 1000;
-        let mut request = Request::builder().method(Method::POST).uri(self.target.clone());
+        let mut request = Request::builder().method(&self.method).uri(self.target.clone());
         if let Some(headers) = request.headers_mut() {
-            headers.clone_from(&self.headers);
+            *headers = match self.forwarded.of(record) {
+                Ok(forwarded) => forwarded,
+                Err(cause) => {
+                    return JobOutcome::Reject(format!("cannot forward its headers: {cause}"));
+                }
+            };
+            if !payload.is_unchanged {
+                headers.remove(CONTENT_TYPE);
+            }
+            // This replaces forwarded headers that have the same names.
+            headers.extend(self.headers.clone());
             headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(payload.content_type));
+        }
+        if record.value.is_none() {
+            request = request.header("ottla-tombstone", "true");
         }
         // Without this header, some servers answer 411 to an empty body.
         request = request.header("content-length", payload.body.len());
@@ -88,16 +114,18 @@ impl Receiver {
                 let wait = header.and_then(|value| answer::retry_after(value, self.env.wall_ms()));
                 answer::outcome(origin, head.status, wait)
             }
-            Err(RequestFailure::Unreachable(error)) => JobOutcome::Unavailable {
-                cause: format!("cannot reach {origin}: {error}"),
-                retry_after: None,
-            },
-            Err(RequestFailure::Closed(error)) => {
-                JobOutcome::Release(format!("{origin} gave no answer: {error}"))
-            }
-            Err(RequestFailure::TimedOut) => {
-                JobOutcome::Release(format!("{origin} gave no answer in {:?}", self.time_limit))
-            }
+            Err(RequestFailure::Unreachable(error)) => JobOutcome::failed(
+                ServiceFailureKind::Unreachable,
+                format!("cannot reach {origin}: {error}"),
+            ),
+            Err(RequestFailure::Closed(error)) => JobOutcome::failed(
+                ServiceFailureKind::Other,
+                format!("{origin} gave no answer: {error}"),
+            ),
+            Err(RequestFailure::TimedOut) => JobOutcome::failed(
+                ServiceFailureKind::Other,
+                format!("{origin} gave no answer in {:?}", self.time_limit),
+            ),
         }
     }
 }
@@ -117,8 +145,12 @@ fn parse_header(argument: &str) -> CommandResult<(HeaderName, HeaderValue)> {
 }
 
 fn read_secrets(path: &Path) -> CommandResult<WebhookSigner> {
-    WebhookSigner::parse(&files::read_text(path)?)
-        .map_err(|fault| Failure::Input(format!("cannot use {}: {fault}", path.display())))
+    let signer = WebhookSigner::parse(&files::read_text(path)?)
+        .map_err(|fault| Failure::Input(format!("cannot use {}: {fault}", path.display())))?;
+    if let Some(warning) = signer.warning() {
+        output::eprint_line(&format!("warning: {}: {warning}", path.display()));
+    }
+    Ok(signer)
 }
 
 fn client_tls(ca_file: Option<&Path>) -> CommandResult<ClientTls> {

@@ -6,12 +6,16 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
 /// The secrets of a receiver. During a rotation there are two, and the receiver accepts a request if either signature is right.
-pub(super) struct WebhookSigner(Vec<Hmac<Sha256>>);
+pub(super) struct WebhookSigner {
+    keys: Vec<Hmac<Sha256>>,
+    shortest_bytes: usize,
+}
 
 impl WebhookSigner {
     /// Takes one secret from each line. Empty lines and those that begin with `#` are skipped.
     pub(super) fn parse(text: &str) -> Result<WebhookSigner, String> {
         let mut keys = Vec::new();
+        let mut shortest_bytes = usize::MAX;
         for (index, line) in text.replace("\r\n", "\n").split(['\n', '\r']).enumerate() {
             let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
@@ -19,6 +23,7 @@ impl WebhookSigner {
             }
             let encoded = line.strip_prefix("whsec_").unwrap_or(line).trim_end_matches('=');
             let secret = BASE64_STANDARD_NO_PAD.decode(encoded).unwrap_or_default();
+            shortest_bytes = shortest_bytes.min(secret.len());
             match Hmac::new_from_slice(&secret) {
                 Ok(key) if !secret.is_empty() => keys.push(key),
                 _ => return Err(format!("line {} is no secret; {FORM}", index + 1)),
@@ -26,15 +31,23 @@ impl WebhookSigner {
         }
         match keys.len() {
             0 => Err(format!("it has no secret; {FORM}")),
-            1..=SECRETS_MAX => Ok(WebhookSigner(keys)),
+            1..=SECRETS_MAX => Ok(WebhookSigner { keys, shortest_bytes }),
             _ => Err(format!("it has more than {SECRETS_MAX} secrets; remove the old ones")),
         }
+    }
+
+    /// A short secret still signs, because the receiver's owner may have chosen it.
+    pub(super) fn warning(&self) -> Option<String> {
+        let bytes = self.shortest_bytes;
+        (bytes < SECRET_BYTES_MIN).then(|| {
+            format!("a secret is too short, with {bytes} bytes where Standard Webhooks asks for {SECRET_BYTES_MIN}; {FORM}")
+        })
     }
 
     /// The value of the header `webhook-signature`. `timestamp` is in seconds since 1970.
     pub(super) fn sign(&self, id: &str, timestamp: i64, body: &[u8]) -> String {
         let prefix = format!("{id}.{timestamp}.");
-        let signatures = self.0.iter().map(|key| {
+        let signatures = self.keys.iter().map(|key| {
             let tag = key.clone().chain_update(&prefix).chain_update(body).finalize().into_bytes();
             format!("v1,{}", BASE64_STANDARD.encode(tag))
         });
@@ -44,6 +57,7 @@ impl WebhookSigner {
 
 const FORM: &str =
     "write whsec_ and base64 in one line, as `echo whsec_$(openssl rand -base64 32)` does";
+const SECRET_BYTES_MIN: usize = 24;
 const SECRETS_MAX: usize = 8;
 
 #[cfg(test)]

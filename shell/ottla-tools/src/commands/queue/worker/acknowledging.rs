@@ -5,45 +5,74 @@ use std::time::Duration;
 use ottla_client::{AckOutcome, LockedRecord, ShareAck};
 use ottla_env::Env;
 
-use super::outage::Outage;
-use super::{JobKind, JobOutcome, OPTIONAL_REQUEST_MAX, Worker, WorkerSettings};
+use super::dispatcher::Suspect;
+use super::{
+    JobKind, JobOutcome, OPTIONAL_REQUEST_MAX, ServiceFailureKind, Worker, WorkerSettings,
+};
 use crate::output::{self, escape_control};
 
 impl<J: JobKind> Worker<'_, J> {
     pub(super) async fn complete(&mut self, number: usize, outcome: JobOutcome) {
         let Some((record, _)) = self.running.remove(&number) else { return };
-        let is_probe = self.probe.take_if(|probe| *probe == number).is_some();
-        if is_probe && !matches!(outcome, JobOutcome::Unavailable { .. }) {
-            self.end_outage();
+        if !matches!(outcome, JobOutcome::Accept | JobOutcome::Skip) {
+            self.refresh_settings().await;
+        }
+        let now = self.env.now();
+        self.active_at = now;
+        let paused_for = self.dispatcher.outage.as_ref().map(|outage| outage.duration(now));
+        if !matches!(outcome, JobOutcome::Accept | JobOutcome::Failed(_)) {
+            self.dispatcher.note_no_request(number);
         }
         match outcome {
-            JobOutcome::Accept => self.consumer.accept(record),
-            JobOutcome::Reject(cause) => {
-                self.refresh_settings().await;
-                output::eprint_line(&format!(
-                    "{}: {cause}; rejected{}",
-                    describe_record(&record),
-                    self.dead_letter_note()
-                ));
-                self.consumer.reject(record);
+            JobOutcome::Accept => {
+                let blamed = self.dispatcher.note_success(number, &record);
+                self.consumer.accept(record);
+                self.blame(blamed);
             }
-            JobOutcome::Release(cause) => {
-                self.refresh_settings().await;
-                self.release(record, &cause);
-            }
-            JobOutcome::Unavailable { cause, retry_after } => {
-                let now = self.env.now();
-                let outage = self.outage.get_or_insert_with(|| Outage::new(now));
-                outage.note_failure(now, cause, retry_after, is_probe);
-                self.waiting.push_back(record);
+            JobOutcome::Skip => self.consumer.accept(record),
+            JobOutcome::Reject(cause) => self.reject(record, &cause),
+            JobOutcome::Release(cause) => self.release(record, &cause),
+            JobOutcome::Failed(failure) => {
+                let random = self.env.random_u64();
+                let blamed = self.dispatcher.note_failure(now, (number, record), failure, random);
+                self.blame(blamed);
                 self.watch_outage();
             }
             JobOutcome::Fatal { cause, failure } => {
-                self.refresh_settings().await;
                 self.release(record, &cause);
                 self.ending = Some(Err(failure));
             }
         }
+        if let Some(time) = paused_for.filter(|_| self.dispatcher.outage.is_none()) {
+            output::eprint_line(&format!("resumed after {} s", time.as_secs()));
+        }
+    }
+
+    pub(super) fn decide_without_comparison(&mut self) {
+        let takes_more = self.flags.num.is_none_or(|most| self.taken < most);
+        let blamed = self.dispatcher.note_nothing_to_compare(
+            self.env.now(),
+            takes_more,
+            self.env.random_u64(),
+        );
+        self.blame(blamed);
+    }
+
+    fn blame(&mut self, blamed: impl IntoIterator<Item = Suspect<LockedRecord>>) {
+        for Suspect { record, failure, .. } in blamed {
+            match failure.kind {
+                ServiceFailureKind::Invalid | ServiceFailureKind::BadRequest => {
+                    self.reject(record, &failure.cause)
+                }
+                _ => self.release(record, &failure.cause),
+            }
+        }
+    }
+
+    fn reject(&mut self, record: LockedRecord, cause: &str) {
+        let note = self.dead_letter_note();
+        output::eprint_line(&format!("{}: {cause}; rejected{note}", describe_record(&record)));
+        self.consumer.reject(record);
     }
 
     /// Counts the results of the acknowledgements. A waiting record whose lock could not be renewed is dropped, because the leader
@@ -52,11 +81,10 @@ impl<J: JobKind> Worker<'_, J> {
         self.tally.count(outcomes);
         for lost in outcomes.iter().filter(|one| one.ack == ShareAck::Renew && one.result.is_err())
         {
-            let before = self.waiting.len();
-            self.waiting.retain(|record| {
-                record.partition != lost.partition.partition || record.offset != lost.offset
+            let dropped = self.dispatcher.remove_if(|record| {
+                record.partition == lost.partition.partition && record.offset == lost.offset
             });
-            self.taken -= before - self.waiting.len();
+            self.taken -= dropped.len();
         }
     }
 
@@ -75,8 +103,25 @@ impl<J: JobKind> Worker<'_, J> {
     }
 
     pub(super) fn release_waiting(&mut self) {
-        for record in std::mem::take(&mut self.waiting) {
-            self.release(record, "this worker stops");
+        let records = self.dispatcher.remove_if(|_| true);
+        self.release_all(records, "this worker stops");
+    }
+
+    /// An outage holds hundreds of records. So after the first few, only those get a line that may be given up.
+    pub(super) fn release_all(&mut self, records: Vec<LockedRecord>, cause: &str) {
+        const LINES_MAX: usize = 5;
+        let limit = self.settings.as_ref().and_then(|settings| settings.delivery_limit);
+        let mut further = 0;
+        for (index, record) in records.into_iter().enumerate() {
+            if index >= LINES_MAX && limit.is_some_and(|limit| record.delivery_count() < limit) {
+                further += 1;
+                self.consumer.release(record);
+            } else {
+                self.release(record, cause);
+            }
+        }
+        if further > 0 {
+            output::eprint_line(&format!("{further} further records: {cause}; released"));
         }
     }
 

@@ -18,8 +18,8 @@ impl<J: JobKind> Worker<'_, J> {
                 J::NAME
             ));
         }
-        // With `--exit`, a run that is stopped during an outage has not finished the queue, so it must not exit with success.
-        let is_unfinished = self.flags.exit && self.outage.is_some();
+        // A scheduler takes exit code 0 for a job that is done. A run with `--exit` or `-n` that is stopped early is not.
+        let is_unfinished = self.flags.exit || self.flags.num.is_some();
         let exit = if signal == Signal::Interrupt || is_unfinished {
             Exit::Interrupted
         } else {

@@ -19,18 +19,49 @@ pub(in crate::commands::queue) trait JobKind {
 #[derive(Debug)]
 pub(in crate::commands::queue) enum JobOutcome {
     Accept,
+    /// The record needs no work. It is accepted, but that says nothing about the service.
+    Skip,
     /// The record can never succeed, so the group gives it up.
     Reject(String),
     /// The job has failed this time. The record is released, which uses up one of its delivery attempts.
     Release(String),
-    /// A service is unavailable, and the record is not to blame. The worker keeps it locked, and starts its job again later.
-    Unavailable {
-        cause: String,
-        retry_after: Option<Duration>,
-    },
+    /// A request has failed, and the worker must find out whether the record or the service is at fault.
+    Failed(ServiceFailure),
     /// No job can succeed. The worker releases the record and stops, so that it does not use up the deliveries of all records.
     Fatal {
         cause: String,
         failure: Failure,
     },
+}
+
+#[derive(Debug)]
+pub(in crate::commands::queue) struct ServiceFailure {
+    pub(in crate::commands::queue) kind: ServiceFailureKind,
+    pub(in crate::commands::queue) cause: String,
+    /// The time for which the service wants no request.
+    pub(in crate::commands::queue) retry_after: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::commands::queue) enum ServiceFailureKind {
+    /// The service has not seen the record, so the record cannot be at fault.
+    Unreachable,
+    /// The service calls the record invalid. A record that is blamed for this or the next kind is rejected, and for any other kind
+    /// it is released.
+    Invalid,
+    /// The service calls the request invalid, which it also does for a wrong secret.
+    BadRequest,
+    /// The service has failed while it processed the record.
+    Internal,
+    /// The service wants fewer requests.
+    Throttled,
+    /// The service wants no more requests.
+    Gone,
+    Other,
+}
+
+impl JobOutcome {
+    pub(in crate::commands::queue) fn failed(kind: ServiceFailureKind, cause: String) -> Self {
+        JobOutcome::Failed(ServiceFailure { kind, cause, retry_after: None })
+    }
 }

@@ -4,18 +4,37 @@ use std::time::Duration;
 
 use ottla_env::MonoTime;
 
-/// A period in which the service that jobs need is unavailable.
+use super::job::{ServiceFailure, ServiceFailureKind};
+
+/// A period in which the service that jobs need seems to be unavailable.
 ///
-/// Only a probe can end it: the one job that the worker starts at `retry_at`. A job that began earlier and succeeds proves nothing,
-/// because a server that limits its rate accepts some requests and refuses others. If that ended the outage, the worker would
-/// ignore `Retry-After`.
+/// Only a probe can end it: a job that the worker starts during the outage, one at a time. A job that began earlier and succeeds
+/// proves nothing, because a server that limits its rate accepts some requests and refuses others. If that ended the outage, the
+/// worker would ignore `Retry-After`.
+///
+/// Probes come in rounds. A round retries one failed record at `retry_at`. Then it tries later records, because a run of bad
+/// records looks like an outage.
 #[derive(Debug)]
 pub(super) struct Outage {
     began_at: MonoTime,
     pub(super) retry_at: MonoTime,
+    /// No probe starts before this time.
+    pub(super) silent_until: MonoTime,
+    /// The number of later records that may still fail in this round.
+    pub(super) later_records: u64,
+    /// Whether this round has tried a later record. If not, one goes before the next retry, so that `Retry-After` cannot keep
+    /// them all from being tried.
+    pub(super) has_tried_later: bool,
     backoff: Duration,
     reported_at: Option<MonoTime>,
     pub(super) cause: String,
+    is_gone: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProbeKind {
+    FirstOfRound,
+    LaterRecord,
 }
 
 impl Outage {
@@ -23,28 +42,66 @@ impl Outage {
         Outage {
             began_at: now,
             retry_at: now,
+            silent_until: now,
+            later_records: 0,
+            has_tried_later: false,
             backoff: BACKOFF_MIN,
             reported_at: None,
             cause: String::new(),
+            is_gone: false,
         }
     }
 
-    /// Records that a job has found the service unavailable. Only a failed probe doubles the back-off, so that the number of jobs
-    /// that were running does not matter.
+    /// Records a failed job. Only a new round doubles the back-off, so that the number of jobs that were running does not matter.
+    /// `random` shortens the back-off by up to a fifth, so that many workers do not retry at the same moment.
     pub(super) fn note_failure(
         &mut self,
         now: MonoTime,
-        cause: String,
-        retry_after: Option<Duration>,
-        is_probe: bool,
+        failure: &ServiceFailure,
+        probe: Option<ProbeKind>,
+        random: u64,
     ) {
-        if is_probe {
-            self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+        match probe {
+            Some(ProbeKind::FirstOfRound) => {
+                self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+                self.allow_later_records();
+            }
+            Some(ProbeKind::LaterRecord) => {
+                self.later_records = self.later_records.saturating_sub(1);
+                self.has_tried_later = true;
+            }
+            None => {}
         }
-        let wait =
-            retry_after.map_or(self.backoff, |wait| wait.clamp(BACKOFF_MIN, RETRY_AFTER_MAX));
-        self.retry_at = self.retry_at.max(now + wait);
-        self.cause = cause;
+        let backoff = self.backoff - self.backoff / 1000 * u32::try_from(random % 200).unwrap_or(0);
+        let silence = match (failure.retry_after, failure.kind) {
+            (Some(wait), _) => Some(wait.clamp(BACKOFF_MIN, RETRY_AFTER_MAX)),
+            (None, ServiceFailureKind::Gone) if self.duration(now) >= GONE_AFTER => {
+                Some(RETRY_AFTER_MAX)
+            }
+            (None, ServiceFailureKind::Throttled | ServiceFailureKind::Gone) => Some(backoff),
+            (None, _) => None,
+        };
+        if let Some(silence) = silence {
+            self.stay_silent(now + silence);
+        } else if probe != Some(ProbeKind::LaterRecord) {
+            self.retry_at = self.retry_at.max(now + backoff);
+        }
+        if failure.kind == ServiceFailureKind::Unreachable {
+            self.later_records = 0;
+        }
+        self.is_gone = failure.kind == ServiceFailureKind::Gone;
+        self.cause.clone_from(&failure.cause);
+    }
+
+    /// Lets this round try later records. Their number grows with the back-off, so the rate of probes stays the same.
+    pub(super) fn allow_later_records(&mut self) {
+        self.later_records = self.backoff.as_secs() * LATER_RECORDS_PER_SECOND;
+        self.has_tried_later = false;
+    }
+
+    pub(super) fn stay_silent(&mut self, until: MonoTime) {
+        self.silent_until = self.silent_until.max(until);
+        self.retry_at = self.retry_at.max(until);
     }
 
     /// Whether the outage should be reported now: at its beginning, and then once a minute.
@@ -62,13 +119,16 @@ impl Outage {
 
     /// Whether a worker with `--exit` has waited long enough.
     pub(super) fn is_too_long(&self, now: MonoTime) -> bool {
-        self.duration(now) >= TIME_LIMIT
+        self.is_gone || self.duration(now) >= TIME_LIMIT
     }
 }
 
+const LATER_RECORDS_PER_SECOND: u64 = 8;
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15 * 60);
+/// A service that calls itself gone for a shorter time may only be in a deployment.
+const GONE_AFTER: Duration = Duration::from_secs(30);
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const TIME_LIMIT: Duration = Duration::from_secs(5 * 60);
 
@@ -80,16 +140,29 @@ mod tests {
         MonoTime::default() + Duration::from_secs(seconds)
     }
 
+    fn failure(retry_after: Option<Duration>) -> ServiceFailure {
+        ServiceFailure { kind: ServiceFailureKind::Other, cause: String::new(), retry_after }
+    }
+
+    #[test]
+    fn jitter_shortens_the_back_off_but_not_retry_after() {
+        for (retry_after, expected_ms) in [(None, 850), (Some(Duration::from_secs(2)), 2000)] {
+            let mut outage = Outage::new(at(0));
+            outage.note_failure(at(0), &failure(retry_after), None, 150);
+            assert_eq!(outage.retry_at, at(0) + Duration::from_millis(expected_ms));
+        }
+    }
+
     #[test]
     fn only_probes_double_the_back_off_up_to_a_minute() {
         let mut outage = Outage::new(at(0));
         for _ in 0..8 {
-            outage.note_failure(at(0), String::new(), None, false);
+            outage.note_failure(at(0), &failure(None), None, 0);
         }
         let mut retries = Vec::new();
         while !outage.is_too_long(outage.retry_at) {
             retries.push(outage.retry_at);
-            outage.note_failure(outage.retry_at, String::new(), None, true);
+            outage.note_failure(outage.retry_at, &failure(None), Some(ProbeKind::FirstOfRound), 0);
         }
         assert_eq!(retries, [1, 3, 7, 15, 31, 63, 123, 183, 243].map(at));
     }
@@ -99,7 +172,7 @@ mod tests {
         for (waits, expected) in [([0, 0], 1), ([20, 5], 20), ([5, 20], 20), ([86_400, 1], 900)] {
             let mut outage = Outage::new(at(0));
             for wait in waits {
-                outage.note_failure(at(0), String::new(), Some(Duration::from_secs(wait)), false);
+                outage.note_failure(at(0), &failure(Some(Duration::from_secs(wait))), None, 0);
             }
             assert_eq!(outage.retry_at, at(expected), "{waits:?}");
         }

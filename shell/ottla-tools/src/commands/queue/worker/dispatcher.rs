@@ -1,0 +1,336 @@
+//! Decides which locked record gets the next job, and whether a record or the service is to blame for a failure. It reads no clock.
+//!
+//! A status does not tell who is at fault: a gateway answers 502 for a record that crashes its handler, and a receiver answers 400
+//! for a wrong secret. So a failed record stays locked as a suspect while other records are tried. If the next one passes, the
+//! suspect is blamed. If several fail in a row, an outage begins. Blaming records during an outage would use up their delivery
+//! attempts, and pausing for one bad record would stop all others.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Deref;
+use std::time::Duration;
+
+use ottla_client::ConsumedRecord;
+use ottla_env::MonoTime;
+
+use super::job::{ServiceFailure, ServiceFailureKind};
+use super::outage::{Outage, ProbeKind};
+
+#[cfg(test)]
+mod tests;
+
+pub(super) struct Dispatcher<R> {
+    next_number: usize,
+    /// Locked records whose jobs have not started.
+    waiting: VecDeque<R>,
+    suspects: VecDeque<Suspect<R>>,
+    /// The first records that have failed since the last success, unless they were known to be bad.
+    failed_in_a_row: BTreeSet<RecordPlace>,
+    /// The first failure since the last success, and its cause.
+    first_failure: Option<(RecordPlace, String)>,
+    known_bad: BTreeMap<RecordPlace, BadRecord>,
+    /// The two highest numbers of jobs that have succeeded, in ascending order.
+    newest_successes: [Option<usize>; 2],
+    pub(super) outage: Option<Outage>,
+    /// The running job that tests whether the outage is over.
+    probe: Option<(usize, ProbeKind)>,
+}
+
+/// A record whose job has failed.
+pub(super) struct Suspect<R> {
+    pub(super) record: R,
+    pub(super) failure: ServiceFailure,
+    number: usize,
+    /// The number of the first job that started after the failure.
+    next_number: usize,
+    failed_at: MonoTime,
+}
+
+/// A record that has failed while others passed.
+///
+/// If it fails in the same way again, and nothing else has failed, it is blamed at once. Otherwise the retries of a few bad records
+/// would look like an outage. But one comparison may have been chance. So the first few times, another record must have passed
+/// in between, or an outage on a quiet topic would use up all its deliveries.
+#[derive(Default)]
+struct BadRecord {
+    cause: String,
+    times_blamed: usize,
+    /// The newest success at the time when it was last blamed.
+    blamed_after: Option<usize>,
+}
+
+impl BadRecord {
+    fn take_blame(&mut self, failure: &ServiceFailure, newest_success: Option<usize>) -> bool {
+        let has_evidence = self.blamed_after != newest_success
+            || self.times_blamed >= SEVERAL
+            || failure.kind == ServiceFailureKind::Internal;
+        let is_blamed = has_evidence && self.cause == failure.cause;
+        if is_blamed {
+            self.times_blamed += 1;
+            self.blamed_after = newest_success;
+        }
+        is_blamed
+    }
+}
+
+/// Partition and offset.
+type RecordPlace = (i32, i64);
+
+impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
+    pub(super) fn new() -> Self {
+        Dispatcher {
+            next_number: 0,
+            waiting: VecDeque::new(),
+            suspects: VecDeque::new(),
+            failed_in_a_row: BTreeSet::new(),
+            first_failure: None,
+            known_bad: BTreeMap::new(),
+            newest_successes: [None; 2],
+            outage: None,
+            probe: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, records: Vec<R>) {
+        self.waiting.extend(records);
+    }
+
+    /// The locked records that have no running job.
+    pub(super) fn records(&self) -> impl Iterator<Item = &R> {
+        self.suspects.iter().map(|suspect| &suspect.record).chain(&self.waiting)
+    }
+
+    pub(super) fn records_mut(&mut self) -> impl Iterator<Item = &mut R> {
+        self.suspects.iter_mut().map(|suspect| &mut suspect.record).chain(&mut self.waiting)
+    }
+
+    pub(super) fn remove_if(&mut self, is_chosen: impl Fn(&R) -> bool) -> Vec<R> {
+        let suspects = self.take_suspects(|suspect| is_chosen(&suspect.record));
+        let (chosen, others) = self.waiting.drain(..).partition(is_chosen);
+        self.waiting = others;
+        suspects.into_iter().map(|suspect| suspect.record).chain(chosen).collect()
+    }
+
+    /// The number of records to acquire if `free_slots` further jobs may run.
+    pub(super) fn wanted(&self, now: MonoTime, free_slots: usize) -> usize {
+        let ready = self.ready().count();
+        let wanted = match &self.outage {
+            None if self.waiting.len() - ready >= BEHIND_SUSPECTS_MAX => 0,
+            None => free_slots,
+            Some(_) if self.probe.is_some() => 0,
+            Some(outage) if self.suspects.is_empty() => usize::from(now >= outage.retry_at),
+            Some(outage) => usize::from(outage.later_records > 0 && self.has_room()),
+        };
+        wanted.saturating_sub(ready)
+    }
+
+    /// The record whose job should start now, and the number of that job.
+    pub(super) fn start_next(&mut self, now: MonoTime) -> Option<(usize, R)> {
+        let number = self.next_number;
+        let ready = self.ready().next();
+        let record = match &self.outage {
+            None => self.waiting.remove(ready?)?,
+            Some(outage) if self.probe.is_some() || now < outage.silent_until => return None,
+            Some(outage) => {
+                let is_due = now >= outage.retry_at;
+                let may_try_later = outage.later_records > 0 && !(is_due && outage.has_tried_later);
+                let (kind, record) = match ready {
+                    Some(index) if may_try_later => {
+                        (ProbeKind::LaterRecord, self.waiting.remove(index)?)
+                    }
+                    _ if !is_due => return None,
+                    _ => match self.suspects.pop_front() {
+                        Some(suspect) => (ProbeKind::FirstOfRound, suspect.record),
+                        None => (ProbeKind::FirstOfRound, self.waiting.remove(ready?)?),
+                    },
+                };
+                self.probe = Some((number, kind));
+                record
+            }
+        };
+        self.next_number += 1;
+        Some((number, record))
+    }
+
+    /// Notes that the service has accepted a record. Returns the suspects that are to blame.
+    pub(super) fn note_success(&mut self, number: usize, record: &R) -> Vec<Suspect<R>> {
+        let probe = self.take_probe(number);
+        if self.outage.is_some() && probe.is_none() {
+            return Vec::new();
+        }
+        self.newest_successes[0] = self.newest_successes[0].max(Some(number));
+        self.newest_successes.sort_unstable();
+        // This record was not bad after all, so the others deserve a new comparison.
+        if self.known_bad.contains_key(&place(record)) || self.known_bad.len() > KNOWN_BAD_MAX {
+            self.known_bad.clear();
+        }
+        self.failed_in_a_row.clear();
+        let first_failure = self.first_failure.take().filter(|(first, _)| *first != place(record));
+        let compared = self.take_suspects(|one| probe.is_some() || one.next_number <= number);
+        if probe == Some(ProbeKind::FirstOfRound) {
+            // The outage was real, but the record with which it began may have crashed the service.
+            if let Some((place, cause)) = first_failure {
+                self.known_bad.entry(place).or_default().cause = cause;
+            }
+        } else {
+            self.remember(&compared);
+        }
+        if probe.is_none() && compared.len() < SEVERAL {
+            return compared;
+        }
+        self.resume(compared);
+        Vec::new()
+    }
+
+    /// Notes that a job has ended without a request. If it has retried a suspect, then the registry was away and is back.
+    pub(super) fn note_no_request(&mut self, number: usize) {
+        if self.take_probe(number) == Some(ProbeKind::FirstOfRound) {
+            let suspects = self.take_suspects(|_| true);
+            self.resume(suspects);
+        }
+    }
+
+    /// Notes a failed request. Returns its record if that is to blame.
+    pub(super) fn note_failure(
+        &mut self,
+        now: MonoTime,
+        (number, record): (usize, R),
+        mut failure: ServiceFailure,
+        random: u64,
+    ) -> Option<Suspect<R>> {
+        use ServiceFailureKind::{Gone, Other, Throttled, Unreachable};
+        let probe = self.take_probe(number);
+        let place = place(&record);
+        let is_blamed = self.outage.is_none()
+            && self.suspects.is_empty()
+            && failure.kind != Unreachable
+            && self
+                .known_bad
+                .get_mut(&place)
+                .is_some_and(|bad| bad.take_blame(&failure, self.newest_successes[1]));
+        self.first_failure.get_or_insert_with(|| (place, failure.cause.clone()));
+        if !is_blamed && self.failed_in_a_row.len() < FAILED_IN_A_ROW_MAX {
+            self.failed_in_a_row.insert(place);
+        }
+        // For one record, "gone" may mean its subject, such as a customer who was deleted.
+        if failure.kind == Gone && self.failed_in_a_row.len() < SEVERAL {
+            failure.kind = Other;
+        }
+        let is_slow = self.suspected_for(now).is_some_and(|time| time >= SLOW_FAILURES);
+        let limit = if is_slow || failure.kind == Gone { SEVERAL } else { FAILED_IN_A_ROW_MAX };
+        if self.outage.is_some()
+            || self.failed_in_a_row.len() >= limit
+            || failure.retry_after.is_some()
+            || matches!(failure.kind, Unreachable | Throttled)
+        {
+            let outage = self.outage.get_or_insert_with(|| Outage::new(now));
+            outage.note_failure(now, &failure, probe, random);
+        }
+        let suspect =
+            Suspect { record, failure, number, next_number: self.next_number, failed_at: now };
+        if is_blamed {
+            return Some(suspect);
+        }
+        self.suspects.push_back(suspect);
+        None
+    }
+
+    /// How long a suspect has waited for a comparison outside an outage.
+    pub(super) fn suspected_for(&self, now: MonoTime) -> Option<Duration> {
+        self.suspects.front().filter(|_| self.outage.is_none()).map(|one| now.since(one.failed_at))
+    }
+
+    /// Decides when no job runs, and there is no other record to try. Returns the suspects that are to blame. For the others an
+    /// outage begins. `takes_more` is false if the worker will acquire no further record.
+    pub(super) fn note_nothing_to_compare(
+        &mut self,
+        now: MonoTime,
+        takes_more: bool,
+        random: u64,
+    ) -> Vec<Suspect<R>> {
+        use ServiceFailureKind::{BadRequest, Internal, Invalid};
+        if self.outage.is_some() {
+            return Vec::new();
+        }
+        // Jobs that ran at the same time are a comparison too. But one of them may have passed just before an outage.
+        let [second_newest, newest] = self.newest_successes;
+        let mut blamed = self.take_suspects(|one| Some(one.number) < second_newest);
+        if self.suspects.len() < SEVERAL {
+            blamed.extend(self.take_suspects(|one| Some(one.number) < newest));
+        }
+        self.remember(&blamed);
+        for suspect in &blamed {
+            self.failed_in_a_row.remove(&place(&suspect.record));
+        }
+        // Records that arrive one by one are each alone. Without this limit, a wrong secret would make dead letters of them all.
+        if self.failed_in_a_row.len().max(self.suspects.len()) < SEVERAL || !takes_more {
+            blamed.extend(
+                self.take_suspects(|one| {
+                    matches!(one.failure.kind, Invalid | BadRequest | Internal)
+                }),
+            );
+        } else if self.suspects.len() == 1 {
+            // The good records of its key wait behind it, so a comparison may never come.
+            blamed.extend(self.take_suspects(|one| one.failure.kind == Invalid));
+        }
+        if let Some(suspect) = self.suspects.back() {
+            let outage = self.outage.insert(Outage::new(now));
+            outage.note_failure(now, &suspect.failure, None, random);
+            outage.allow_later_records();
+        }
+        blamed
+    }
+
+    /// The indexes of the waiting records that may start. A group that does not order by key delivers the successors of a suspect
+    /// too, and they must not overtake it.
+    fn ready(&self) -> impl Iterator<Item = usize> {
+        let keys =
+            BTreeSet::from_iter(self.suspects.iter().filter_map(|one| one.record.key.as_deref()));
+        let is_ready =
+            move |record: &R| record.key.as_deref().is_none_or(|key| !keys.contains(key));
+        (0..self.waiting.len()).filter(move |index| is_ready(&self.waiting[*index]))
+    }
+
+    fn has_room(&self) -> bool {
+        let bytes = self.records().filter_map(|record| record.value.as_deref()).map(<[u8]>::len);
+        self.records().count() < SUSPECTS_MAX && bytes.sum::<usize>() < SUSPECT_BYTES_MAX
+    }
+
+    fn take_probe(&mut self, number: usize) -> Option<ProbeKind> {
+        self.probe.take_if(|(probe, _)| *probe == number).map(|(_, kind)| kind)
+    }
+
+    fn take_suspects(&mut self, is_chosen: impl Fn(&Suspect<R>) -> bool) -> Vec<Suspect<R>> {
+        let (chosen, others) = self.suspects.drain(..).partition(is_chosen);
+        self.suspects = others;
+        chosen.into()
+    }
+
+    fn remember(&mut self, suspects: &[Suspect<R>]) {
+        for Suspect { record, failure, .. } in suspects {
+            self.known_bad.entry(place(record)).or_default().cause.clone_from(&failure.cause);
+        }
+    }
+
+    /// Ends an outage, and retries these suspects in the order of their offsets.
+    fn resume(&mut self, suspects: Vec<Suspect<R>>) {
+        self.outage = None;
+        self.waiting.extend(suspects.into_iter().map(|suspect| suspect.record));
+        self.waiting.make_contiguous().sort_by_key(|record| record.offset);
+    }
+}
+
+fn place(record: &ConsumedRecord) -> RecordPlace {
+    (record.partition, record.offset)
+}
+
+/// This many failed records in a row may be an outage, so none of them is blamed without a retry.
+const SEVERAL: usize = 3;
+/// Quick failures begin an outage only at this number. Otherwise a topic with many bad records would pause all the time.
+const FAILED_IN_A_ROW_MAX: usize = 10;
+const SLOW_FAILURES: Duration = Duration::from_secs(1);
+/// An outage tries no later record past these limits. The first is well below the default limit of a partition's locks.
+const SUSPECTS_MAX: usize = 500;
+const SUSPECT_BYTES_MAX: usize = 64 << 20;
+/// The most records that wait for a suspect with the same key, before an outage looks further for another key.
+const BEHIND_SUSPECTS_MAX: usize = 16;
+const KNOWN_BAD_MAX: usize = 10_000;

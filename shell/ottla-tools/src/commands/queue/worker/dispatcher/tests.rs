@@ -1,0 +1,170 @@
+//! Runs a dispatcher with one job against a model of a queue and a service.
+
+use bytes::Bytes;
+use ottla_protocol::records::TimestampType;
+
+use super::ServiceFailureKind::{
+    BadRequest, Gone, Internal, Invalid, Other, Throttled, Unreachable,
+};
+use super::*;
+
+#[derive(Default)]
+struct DispatchHistory {
+    accepted: Vec<i64>,
+    blamed: Vec<i64>,
+}
+
+fn record(offset: i64, key: i64) -> Box<ConsumedRecord> {
+    Box::new(ConsumedRecord {
+        topic: "alerts".into(),
+        partition: 0,
+        offset,
+        timestamp: 0,
+        timestamp_type: TimestampType::CreateTime,
+        leader_epoch: 0,
+        key: Some(Bytes::from(key.to_string())),
+        value: None,
+        headers: Vec::new(),
+    })
+}
+
+/// Sends 200 records with this many keys, which are produced `interval_ms` apart, for five minutes. The service gets the time in
+/// milliseconds and the offset, and returns its failure. A record that is blamed does not come again.
+fn run(
+    keys: i64,
+    interval_ms: i64,
+    mut service: impl FnMut(i64, i64) -> Option<ServiceFailureKind>,
+) -> DispatchHistory {
+    let mut dispatcher = Dispatcher::new();
+    let mut offsets = (0..200).peekable();
+    let mut history = DispatchHistory::default();
+    for now_ms in (0..300_000_i64).step_by(100) {
+        let now = MonoTime::default() + Duration::from_millis(now_ms.unsigned_abs());
+        while dispatcher.wanted(now, 1) > 0
+            && let Some(offset) = offsets.next_if(|offset| offset * interval_ms <= now_ms)
+        {
+            dispatcher.add(vec![record(offset, offset % keys)]);
+        }
+        let blamed = match dispatcher.start_next(now) {
+            None => dispatcher.note_nothing_to_compare(now, true, 0),
+            Some((number, record)) => match service(now_ms, record.offset) {
+                None => {
+                    history.accepted.push(record.offset);
+                    dispatcher.note_success(number, &record)
+                }
+                Some(kind) => {
+                    let failure =
+                        ServiceFailure { kind, cause: format!("{kind:?}"), retry_after: None };
+                    Vec::from_iter(dispatcher.note_failure(now, (number, record), failure, 0))
+                }
+            },
+        };
+        history.blamed.extend(blamed.iter().map(|suspect| suspect.record.offset));
+    }
+    assert_eq!(history.accepted.len() + history.blamed.len(), 200, "records are left");
+    history
+}
+
+#[test]
+fn one_bad_record_is_blamed_whatever_its_status() {
+    for kind in [Invalid, Internal, Throttled, Gone, Other] {
+        for interval_ms in [0, 1000] {
+            let history = run(200, interval_ms, |_, offset| (offset == 20).then_some(kind));
+            assert_eq!(history.blamed, [20], "{kind:?}");
+        }
+    }
+}
+
+#[test]
+fn an_outage_blames_no_record_whatever_its_status() {
+    for kind in [Unreachable, Invalid, Internal, Throttled, Other] {
+        for end_ms in [1300, 2500, 40_000] {
+            let history = run(200, 0, |now_ms, _| (1000..end_ms).contains(&now_ms).then_some(kind));
+            assert!(history.blamed.is_empty(), "{kind:?} until {end_ms}");
+        }
+    }
+}
+
+#[test]
+fn a_run_of_bad_records_does_not_block_the_last_good_one() {
+    let history = run(200, 0, |_, offset| (99..199).contains(&offset).then_some(Other));
+    assert_eq!(history.blamed, Vec::from_iter(99..199));
+}
+
+#[test]
+fn a_wrong_secret_costs_two_of_the_records_that_arrive_one_by_one() {
+    let history = run(200, 1000, |now_ms, _| (now_ms < 100_000).then_some(BadRequest));
+    assert_eq!(history.blamed, [0, 1]);
+}
+
+#[test]
+fn a_record_that_takes_the_service_down_is_blamed() {
+    let mut down_until_ms = 0;
+    let history = run(200, 0, |now_ms, offset| {
+        if offset == 20 {
+            down_until_ms = now_ms + 2000;
+        }
+        (now_ms < down_until_ms).then_some(Other)
+    });
+    assert_eq!(history.blamed, [20]);
+}
+
+#[test]
+fn a_rate_limit_blames_no_record() {
+    let mut last_second = -1;
+    let history = run(200, 0, |now_ms, _| {
+        (std::mem::replace(&mut last_second, now_ms / 1000) == now_ms / 1000).then_some(Throttled)
+    });
+    assert!(history.blamed.is_empty());
+}
+
+#[test]
+fn a_key_keeps_its_order_through_an_outage() {
+    let history = run(4, 0, |now_ms, _| (1000..20_000).contains(&now_ms).then_some(Other));
+    assert!(history.blamed.is_empty());
+    for key in 0..4 {
+        assert!(history.accepted.iter().filter(|offset| *offset % 4 == key).is_sorted());
+    }
+}
+
+#[test]
+fn invalid_records_do_not_block_the_only_key() {
+    let history = run(1, 0, |_, offset| (2..7).contains(&offset).then_some(Invalid));
+    assert_eq!(history.blamed, [2, 3, 4, 5, 6]);
+}
+
+#[test]
+fn one_success_at_the_start_of_an_outage_blames_no_concurrent_job() {
+    let now = MonoTime::default();
+    let mut dispatcher = Dispatcher::new();
+    dispatcher.add((0..8).map(|offset| record(offset, offset)).collect());
+    let mut jobs = Vec::from_iter(std::iter::from_fn(|| dispatcher.start_next(now)));
+    let (number, last) = jobs.pop().unwrap();
+    assert!(dispatcher.note_success(number, &last).is_empty());
+    for job in jobs {
+        let failure = ServiceFailure { kind: BadRequest, cause: String::new(), retry_after: None };
+        assert!(dispatcher.note_failure(now, job, failure, 0).is_none());
+    }
+    assert!(dispatcher.note_nothing_to_compare(now, true, 0).is_empty());
+    assert!(dispatcher.outage.is_some());
+}
+
+#[test]
+fn one_comparison_does_not_use_up_all_deliveries() {
+    let failure = ServiceFailure { kind: Other, cause: String::new(), retry_after: None };
+    let mut bad = BadRecord::default();
+    let blamed = [1, 1, 2, 2, 3, 3].map(|success| bad.take_blame(&failure, Some(success)));
+    assert_eq!(blamed, [true, false, true, false, true, true]);
+}
+
+#[test]
+fn an_outage_looks_for_another_key_behind_many_records_of_the_suspect() {
+    let now = MonoTime::default();
+    let mut dispatcher = Dispatcher::new();
+    dispatcher.add((0..30).map(|offset| record(offset, 0)).collect());
+    let job = dispatcher.start_next(now).unwrap();
+    let failure = ServiceFailure { kind: Other, cause: String::new(), retry_after: None };
+    assert!(dispatcher.note_failure(now, job, failure, 0).is_none());
+    assert!(dispatcher.note_nothing_to_compare(now, true, 0).is_empty());
+    assert_eq!(dispatcher.wanted(now, 1), 1);
+}
