@@ -233,6 +233,9 @@ impl<J: JobKind> Worker<'_, J> {
             self.consumer.subscribe([&self.topic]);
         }
         // The poll also sends the acknowledgements. A separate commit would block if one leader hangs.
+        if suspected_for.is_some() {
+            return self.poll_for_comparison(wanted).await;
+        }
         if !self.running.is_empty()
             && self.settings.as_ref().is_some_and(WorkerSettings::orders_by_key)
         {
@@ -250,11 +253,32 @@ impl<J: JobKind> Worker<'_, J> {
         if may_end && start::is_finished(&self.admin, &self.group, &self.topic).await? {
             self.ending = Some(Ok(Exit::Done));
         }
-        if records.is_empty() && suspected_for.is_some() {
+        self.take(records);
+        Ok(())
+    }
+
+    /// Polls for a record with which a failed one can be compared, and decides without one if there is none.
+    ///
+    /// A poll is also empty if the leader is slow, and taking that for an empty queue would blame an innocent record. A session
+    /// has one request in flight. So the first commit lets the fetch start at once, and the second returns after its response.
+    async fn poll_for_comparison(&mut self, wanted: usize) -> CommandResult<()> {
+        self.commit_within_limit().await;
+        let mut records = self.consumer.poll_up_to(wanted, BUSY_POLL).await?;
+        if records.is_empty() {
+            self.renew();
+            self.commit_within_limit().await;
+            records = self.consumer.poll_up_to(wanted, Duration::ZERO).await?;
+        }
+        if records.is_empty() {
             self.decide_without_comparison();
         }
         self.take(records);
         Ok(())
+    }
+
+    async fn commit_within_limit(&mut self) {
+        let committed = self.env.timeout(OPTIONAL_REQUEST_MAX, self.consumer.commit()).await;
+        self.count(&committed.unwrap_or_default());
     }
 
     /// Polls while jobs run in a group that orders by key. The next record of a key is free once the last one is acknowledged, and
@@ -335,5 +359,5 @@ const BUSY_POLL: Duration = Duration::from_millis(100);
 const BRIEF_POLL: Duration = Duration::from_millis(1);
 /// The longest time for which a failed record waits while the filter skips all others.
 const COMPARISON_MAX: Duration = Duration::from_secs(5);
-/// The time limit of a request that only improves a message.
+/// The time limit of a request without which the worker can go on.
 const OPTIONAL_REQUEST_MAX: Duration = Duration::from_secs(2);

@@ -119,11 +119,11 @@ impl Receiver {
                 format!("cannot reach {origin}: {error}"),
             ),
             Err(RequestFailure::Closed(error)) => JobOutcome::failed(
-                ServiceFailureKind::Other,
+                ServiceFailureKind::NoAnswer,
                 format!("{origin} gave no answer: {error}"),
             ),
             Err(RequestFailure::TimedOut) => JobOutcome::failed(
-                ServiceFailureKind::Other,
+                ServiceFailureKind::NoAnswer,
                 format!("{origin} gave no answer in {:?}", self.time_limit),
             ),
         }

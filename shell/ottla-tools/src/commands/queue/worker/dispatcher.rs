@@ -49,7 +49,8 @@ pub(super) struct Suspect<R> {
 ///
 /// If it fails in the same way again, and nothing else has failed, it is blamed at once. Otherwise the retries of a few bad records
 /// would look like an outage. But one comparison may have been chance. So the first few times, another record must have passed
-/// in between, or an outage on a quiet topic would use up all its deliveries.
+/// in between, or an outage on a quiet topic would use up all its deliveries. A record on which the service itself fails or hangs
+/// needs no such evidence, so that it cannot hold up the end of a backlog.
 #[derive(Default)]
 struct BadRecord {
     cause: String,
@@ -62,7 +63,7 @@ impl BadRecord {
     fn take_blame(&mut self, failure: &ServiceFailure, newest_success: Option<usize>) -> bool {
         let has_evidence = self.blamed_after != newest_success
             || self.times_blamed >= SEVERAL
-            || failure.kind == ServiceFailureKind::Internal;
+            || matches!(failure.kind, ServiceFailureKind::Internal | ServiceFailureKind::NoAnswer);
         let is_blamed = has_evidence && self.cause == failure.cause;
         if is_blamed {
             self.times_blamed += 1;

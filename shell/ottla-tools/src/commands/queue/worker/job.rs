@@ -53,6 +53,8 @@ pub(in crate::commands::queue) enum ServiceFailureKind {
     BadRequest,
     /// The service has failed while it processed the record.
     Internal,
+    /// The service has taken the request, and then closed the connection or stayed silent.
+    NoAnswer,
     /// The service wants fewer requests.
     Throttled,
     /// The service wants no more requests.
