@@ -259,10 +259,15 @@ fn the_tier_of_a_release_is_read_and_never_forgotten() {
         node.produce("t", "6\n");
         assert_eq!(node.run(&["consume", "t", "--exit"]), "1\n2\n3\n4\n5\n6\n");
         if has_claims {
-            // The unpacked directory is a copy, so the release's claim in generation 1 bars it from the bucket.
+            // The unpacked directory is a copy, so the node leaves generation 1 to the release's claim.
+            let entries =
+                |path: &Path| std::fs::read_dir(path).unwrap().map(|one| one.unwrap().path());
+            let mut clusters = entries(&folder.path().join("tier")).map(|path| path.join("claims"));
+            let claims = clusters.find(|path| path.exists()).unwrap();
+            until("a new generation has begun", || {
+                entries(&claims).any(|path| path.to_string_lossy().ends_with(".auto.claim"))
+            });
             let health = || finish(&mut node.command(&["cluster", "health"]));
-            until("the claim is found", || health().out.contains("ottla.tier.generations=1,2"));
-            node.run(&["config", "set", "ottla.tier.generations=1,2"]);
             until("the node owns the bucket", || health().code == Some(0));
             assert_eq!(node.run(&["consume", "t", "--exit"]), "1\n2\n3\n4\n5\n6\n");
         }
