@@ -232,7 +232,6 @@ impl<J: JobKind> Worker<'_, J> {
             self.has_left = false;
             self.consumer.subscribe([&self.topic]);
         }
-        // The poll also sends the acknowledgements. A separate commit would block if one leader hangs.
         if suspected_for.is_some() {
             return self.poll_for_comparison(wanted).await;
         }
@@ -241,6 +240,7 @@ impl<J: JobKind> Worker<'_, J> {
         {
             return self.poll_briefly(wanted).await;
         }
+        // The poll also sends the acknowledgements. A separate commit would block if one leader hangs.
         let is_idle = !self.has_records();
         let wait = if is_idle && !self.flags.exit { IDLE_POLL } else { BUSY_POLL };
         let polled = self.consumer.poll_up_to(wanted, wait).await;
