@@ -1,8 +1,10 @@
 //! Judges the records in a copy that this mirror has not written, at the end of a one-off mirror.
 //!
 //! `verify` fails for such records, so a migration must fail too. The exception is the way back after a failover, which adds the last
-//! records of the former primary to a standby that has had producers since. A mirror inside a node feeds a standby, and one that has only run
-//! with `--exit` does not. After a continuous command, the way back moves no groups, and the source has got no further record.
+//! records of the former primary to a standby that has had producers since. The way back moves no groups. A mirror inside a node feeds a
+//! standby, and one that has only run with `--exit` does not. After a continuous command, the source must also have got no further record.
+//!
+//! A migration without groups can leave exactly the same traces. So the exception covers only additional records, and never missing ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -37,13 +39,19 @@ type Finding = (MirrorVerdict, String);
 impl<E: Env> WriterCheck<'_, E> {
     pub(crate) async fn verdicts(&self) -> Vec<Finding> {
         let unknown = |error: Error| {
-            // A mirror needs no right to read its copies, and the offsets may be only its own aborted ones.
-            let is_denied = error.code() == Some(ErrorCode::TopicAuthorizationFailed);
             let detail = format!(
                 "{} may have records twice, or those of another writer: {error}",
                 self.route.target
             );
-            Some((if is_denied { Differs } else { Fault }, detail))
+            if error.code() != Some(ErrorCode::TopicAuthorizationFailed) {
+                return Some((Fault, detail));
+            }
+            // The offsets may hold only the mirror's own aborted copies, but only a reader can tell.
+            if self.context.options.allows_other_writers || self.is_way_back_to_nodes() {
+                return Some((Differs, detail));
+            }
+            let advice = "Allow the mirror to read the copy, or add --allow-other-writers";
+            Some((Fault, format!("{}. {advice}", detail.trim_end_matches('.'))))
         };
         let found = [self.earlier_records().await, self.later_records().await];
         found.into_iter().filter_map(|one| one.unwrap_or_else(unknown)).collect()
@@ -100,13 +108,16 @@ impl<E: Env> WriterCheck<'_, E> {
     /// Whether a failover explains records of another writer from this time on.
     async fn is_failover(&self, time_ms: i64) -> Result<bool> {
         let role = self.context.progress.lock().role;
-        Ok(match role {
-            MirrorRole::OneOff => false,
-            MirrorRole::Continuous => {
-                self.context.options.groups.is_empty() && !self.has_source_gone_on(time_ms).await?
-            }
-            MirrorRole::InNode => true,
-        })
+        if role == MirrorRole::Continuous && self.context.options.groups.is_empty() {
+            return Ok(!self.has_source_gone_on(time_ms).await?);
+        }
+        Ok(self.is_way_back_to_nodes())
+    }
+
+    /// Whether this run follows a mirror inside the nodes, and moves no groups.
+    fn is_way_back_to_nodes(&self) -> bool {
+        self.context.progress.lock().role == MirrorRole::InNode
+            && self.context.options.groups.is_empty()
     }
 
     /// Judges the records among and after the copies, which a test after a trial run leaves.

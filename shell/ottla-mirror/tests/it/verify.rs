@@ -274,6 +274,9 @@ fn the_way_back_accepts_the_records_of_a_standby() {
             source.write("t", 5..6).await;
             target.write("t", 99..100).await;
             assert_eq!(catch_up((source, target), all_topics()).await.records, 1);
+            // A run that moves groups is a migration.
+            let reason = refusal((source, target), all_groups()).await;
+            assert!(reason.contains("records of another writer"), "{reason}");
             source.write("t", 6..7).await;
             let options = MirrorOptions { until_caught_up: true, ..all_topics() };
             assert_eq!(
