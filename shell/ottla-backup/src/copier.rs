@@ -49,6 +49,8 @@ pub(crate) struct TopicCopy {
     /// The leader epoch in which each partition was compared with its copy, since the last restore point.
     pub(crate) compared: BTreeMap<usize, i32>,
     pub(crate) is_compacted: bool,
+    /// Whether this process has passed offsets without records in the topic.
+    pub(crate) has_holes: bool,
     pub(crate) inherited: Vec<InheritedSetting>,
     /// From this time on, an offset that is missing among the new records forces a new full copy, unless the leader rules out that
     /// it was a tombstone for a key in the backup. `None` if missing offsets do no harm.
@@ -85,6 +87,7 @@ impl TopicCopy {
             is_listed: false,
             compared,
             is_compacted: false,
+            has_holes: false,
             inherited: Vec::new(),
             tombstones_until_ms: None,
             resumed_from_ms: None,
@@ -286,6 +289,7 @@ impl<E: Env> PackCopier<E> {
         let offsets = fresh.span.offsets.end - fresh.span.offsets.start;
         self.progress.add(fresh.bytes.len() as u64, offsets.cast_unsigned());
         self.open_bytes += fresh.bytes.len();
+        topic.has_holes |= fresh.has_holes;
         topic.chain.extend(&fresh.span);
         topic.open.push(fresh.span, fresh.max_timestamp, &fresh.bytes);
         if fresh.has_holes && kind == CopyGoal::Cut && answer.high_watermark > goal {

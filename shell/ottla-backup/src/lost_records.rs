@@ -4,20 +4,23 @@
 //! before it then has the only copy of the records. So it is pinned until a person accepts the loss, and no restore passes over it
 //! unless the user names a later one.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
-use ottla_archive::chain::PartitionChain;
+use ottla_archive::chain::{PartitionChain, TopicChain};
 use ottla_archive::pins::RecordLoss;
 use ottla_archive::point::BackupPoint;
 use ottla_client::Client;
 use ottla_env::Env;
 use ottla_protocol::Uuid;
+use ottla_protocol::records::batches;
 
 use crate::copier::PackCopier;
 use crate::error::{BackupError, BackupResult};
 use crate::pins::record_losses;
 use crate::source::{self, SourcePlace};
-use crate::vault::{BackupVault, PointChoice};
+use crate::vault::{BackupVault, PACK_BYTES_MAX, PointChoice};
 
 /// Compares each topic that was copied whole again with the `earlier` restore point. The reason for the new copy does not matter: a
 /// full restore point, or one that a killed process began, may hide a truncation too.
@@ -26,12 +29,14 @@ use crate::vault::{BackupVault, PointChoice};
 /// difference. So if `earlier` is known to be `of_other_history`, each compacted partition that has changed counts as a loss.
 pub(crate) async fn find<E: Env>(
     client: &Client<E>,
+    vault: &BackupVault<E>,
     copier: &PackCopier<E>,
     places: &[SourcePlace],
     earlier: &BackupPoint,
     of_other_history: bool,
 ) -> BackupResult<Option<RecordLoss>> {
     let mut topics = Vec::new();
+    let mut doubtful = BTreeMap::<Uuid, PartitionOffsets>::new();
     for place in places {
         let copy = &copier.topics[&place.topic_id];
         let chain = earlier.topic_by_id(place.topic_id);
@@ -49,11 +54,62 @@ pub(crate) async fn find<E: Env>(
             && (new.end < old.end
                 || of_other_history && copy.is_compacted
                 || is_replaced(client, place, old, copy.is_compacted).await?);
-        if is_truncated || source::has_gap(client, place).await? == Some(true) {
+        if is_truncated {
+            doubtful.remove(&place.topic_id);
             topics.push(topic);
+        } else if source::has_gap(client, place).await? == Some(true) {
+            // A gap at the start of a log has raised its log start offset.
+            doubtful.entry(place.topic_id).or_default().insert(place.index, old.start..old.end);
+        } else if copy.has_holes && !copy.is_compacted {
+            doubtful
+                .entry(place.topic_id)
+                .or_default()
+                .insert(place.index, new.start.max(old.start)..old.end);
+        }
+    }
+    // The earlier copy may have the same holes, and the cluster forgets a gap once its loss is accepted. So only the copies can tell.
+    for (id, offsets) in doubtful {
+        let new = &copier.topics[&id].chain;
+        let Some(old) = earlier.topic_by_id(id) else { continue };
+        let has_lost = match count_records(vault, old, &offsets).await {
+            Err(BackupError::Damaged(_)) => true,
+            before => before?
+                .iter()
+                .zip(count_records(vault, new, &offsets).await?)
+                .any(|(before, now)| *before > now),
+        };
+        if has_lost {
+            topics.push((new.name.clone(), id));
         }
     }
     Ok((!topics.is_empty()).then_some(RecordLoss { point: earlier.head.number, topics }))
+}
+
+/// A range of offsets for some partitions of a topic, by their indexes.
+type PartitionOffsets = BTreeMap<usize, Range<i64>>;
+
+/// Counts the records of the batches that end within each range. It reads all packs of the chain.
+async fn count_records<E: Env>(
+    vault: &BackupVault<E>,
+    chain: &TopicChain,
+    offsets: &PartitionOffsets,
+) -> BackupResult<Vec<i64>> {
+    let mut counts = vec![0; chain.partitions.len()];
+    for number in Vec::from_iter(chain.numbers()) {
+        let (index, parts) = vault.pack(chain.id, number, PACK_BYTES_MAX).await?;
+        for (span, bytes) in index.spans.iter().zip(&parts) {
+            let Some((range, count)) =
+                offsets.get(&span.partition).zip(counts.get_mut(span.partition))
+            else {
+                continue;
+            };
+            let within = batches(bytes)
+                .map_while(Result::ok)
+                .filter(|(header, _)| range.contains(&(header.next_offset() - 1)));
+            *count += within.map(|(header, _)| i64::from(header.records_count)).sum::<i64>();
+        }
+    }
+    Ok(counts)
 }
 
 /// Whether the log has other records at the last offset of its earlier copy.

@@ -424,6 +424,7 @@ impl<E: Env> BackupWriter<E> {
         if let Some(earlier) = &session.newest
             && let Some(loss) = lost_records::find(
                 &self.client,
+                &self.vault,
                 &session.copier,
                 &places,
                 earlier,

@@ -47,10 +47,10 @@ impl<E: Env> WriterCheck<'_, E> {
                 return Some((Fault, detail));
             }
             // The offsets may hold only the mirror's own aborted copies, but only a reader can tell.
-            if self.context.options.allows_other_writers || self.is_way_back_to_nodes() {
+            if self.is_way_back_to_nodes() {
                 return Some((Differs, detail));
             }
-            let advice = "Allow the mirror to read the copy, or add --allow-other-writers";
+            let advice = "Allow the mirror to read the copy";
             Some((Fault, format!("{}. {advice}", detail.trim_end_matches('.'))))
         };
         let found = [self.earlier_records().await, self.later_records().await];

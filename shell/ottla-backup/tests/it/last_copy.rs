@@ -139,6 +139,8 @@ fn a_full_point_over_a_gap_keeps_the_point_before_it() {
         back.start().await;
         let created = create(&back, BackupOptions { is_full: true, ..options() }).await.unwrap();
         assert!(created.fault.unwrap().contains("point 1 is the last that has them"));
+        let again = create(&back, BackupOptions { is_full: true, ..options() }).await.unwrap();
+        assert!(!again.fault.unwrap().contains("point 2 is the last"));
     });
 }
 
