@@ -24,7 +24,7 @@ pub use batches::{Batches, batches};
 pub use builder::{BatchBuilder, BatchOptions};
 pub use compression::{Compression, Unpacker, compress, decompress};
 pub use crc::{crc32, crc32c};
-pub use excerpt::excerpt;
+pub use excerpt::{excerpt, uncompressed};
 pub use fingerprint::RecordFingerprint;
 pub use header::{
     BATCH_HEADER_SIZE, BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
 use ottla_protocol::records::{
-    BatchError, BatchHeader, Compression, RecordRef, batches, excerpt, records,
+    BatchError, BatchHeader, Compression, RecordRef, batches, excerpt, records, uncompressed,
 };
 
 use crate::header_time::time_ms;
@@ -28,6 +28,8 @@ const EMPTY_RANGES_MAX: usize = 1000;
 const LIGHT_BYTES: usize = 32 << 10;
 /// A batch below this size is always sent whole, and not reduced to the acquired records.
 const EXCERPT_BYTES_MIN: usize = 2 << 10;
+/// The maximum size of the batches that one reading decompresses in order to reduce them.
+const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 /// This many offsets after the wanted ones are examined too, so that a backlog of expired records is cleared quickly.
 const LOOK_AHEAD: i64 = 500;
 
@@ -65,6 +67,8 @@ pub(crate) struct ReadBatch {
     /// Set if this is a cached excerpt of a batch, which has only these offsets. No other offset may be acquired from it, because a
     /// consumer would acknowledge it as a gap, and the record would be lost.
     pub(crate) kept: Option<Arc<[Range<i64>]>>,
+    /// The batch as the log has it, if `bytes` were decompressed.
+    pub(crate) compressed: Option<Bytes>,
 }
 
 impl ReadBatch {
@@ -89,13 +93,28 @@ impl ReadBatch {
     /// The batch without most of the records outside `ranges`, or the whole batch if that saves too little. The ranges must be
     /// sorted.
     fn reduced_to(&self, ranges: &[Range<i64>]) -> Bytes {
-        let own = self.offsets();
         let ranges = overlapping(ranges, &self.offsets());
-        let needed = ranges.iter().map(|one| one.end.min(own.end) - one.start.max(own.start));
-        let pays = (self.kept.is_some() || self.bytes.len() >= EXCERPT_BYTES_MIN)
-            && needed.sum::<i64>() < i64::from(self.header.records_count) / 2;
-        let reduced = pays.then(|| excerpt(&self.header, &self.bytes, ranges)).flatten();
-        reduced.unwrap_or_else(|| self.bytes.clone())
+        let reduced =
+            self.is_worth_reducing(ranges).then(|| excerpt(&self.header, &self.bytes, ranges));
+        reduced.flatten().unwrap_or_else(|| self.bytes.clone())
+    }
+
+    fn is_worth_reducing(&self, ranges: &[Range<i64>]) -> bool {
+        let own = self.offsets();
+        let needed = overlapping(ranges, &own)
+            .iter()
+            .map(|one| one.end.min(own.end) - one.start.max(own.start));
+        (self.kept.is_some() || self.bytes.len() >= EXCERPT_BYTES_MIN)
+            && needed.sum::<i64>() < i64::from(self.header.records_count) / 2
+    }
+
+    fn needs_decompression(&self, ranges: &[Range<i64>]) -> bool {
+        self.header.compression() != Ok(Compression::None) && self.is_worth_reducing(ranges)
+    }
+
+    /// The largest form in which the batch is sent.
+    fn stored(&self) -> &Bytes {
+        self.compressed.as_ref().unwrap_or(&self.bytes)
     }
 }
 
@@ -183,7 +202,7 @@ impl LogReading {
         }
         for batch in chunks.iter().flat_map(batches) {
             let (header, bytes) = batch?;
-            let batch = ReadBatch { header, bytes, kept: None };
+            let batch = ReadBatch { header, bytes, kept: None, compressed: None };
             let offsets = batch.offsets();
             let removed = self.take_wanted_below(offsets.start);
             self.empty_ranges.extend(removed.map(|first| first.max(self.end)..offsets.start));
@@ -225,10 +244,10 @@ impl LogReading {
     }
 
     fn keep(&mut self, batch: ReadBatch) -> bool {
-        let fits = self.bytes + batch.bytes.len() <= self.max_bytes
+        let fits = self.bytes + batch.stored().len() <= self.max_bytes
             || self.keeps_first && self.batches.is_empty();
         if fits {
-            self.bytes += batch.bytes.len();
+            self.bytes += batch.stored().len();
             self.offsets += match batch.kept {
                 Some(_) => batch.header.records_count.unsigned_abs() as usize,
                 None => batch.offsets().count(),
@@ -250,8 +269,34 @@ impl LogReading {
 
     /// Whether examining the records takes so long that it must run on a thread that may block.
     pub fn is_heavy(&self) -> bool {
-        let is_packed = |batch: &ReadBatch| batch.header.compression() != Ok(Compression::None);
-        self.bytes > LIGHT_BYTES || self.batches.iter().any(is_packed)
+        let is_heavy = |batch: &ReadBatch| {
+            batch.bytes.len() > LIGHT_BYTES || batch.header.compression() != Ok(Compression::None)
+        };
+        self.bytes > LIGHT_BYTES || self.batches.iter().any(is_heavy)
+    }
+
+    /// Whether only a few records of a compressed batch are wanted. Without [`Self::decompress`], a consumer that takes one record at a
+    /// time would get the whole batch for each of them.
+    pub fn needs_decompression(&self) -> bool {
+        self.batches.iter().any(|batch| batch.needs_decompression(&self.asked))
+    }
+
+    /// Decompresses such batches, so that they can be reduced. It must run on a thread that may block.
+    pub fn decompress(&mut self) {
+        let mut bytes_left = DECOMPRESSED_BYTES_MAX;
+        for batch in self.batches.iter_mut().filter(|batch| batch.needs_decompression(&self.asked))
+        {
+            let Some(bytes) = uncompressed(&batch.header, &batch.bytes, bytes_left) else { return };
+            let Ok(header) = BatchHeader::parse(&bytes) else { return };
+            bytes_left = bytes_left.saturating_sub(bytes.len());
+            // The batch may be cached, and a slice would keep the whole read in memory.
+            *batch = ReadBatch {
+                header,
+                bytes,
+                kept: None,
+                compressed: Some(Bytes::copy_from_slice(&batch.bytes)),
+            };
+        }
     }
 
     /// Reads the keys and headers of all records.
@@ -311,8 +356,13 @@ impl LogReading {
             acquired.iter().map(|one| one.first_offset..one.last_offset + 1).collect();
         let needed =
             self.batches.iter().filter(|one| !overlapping(&ranges, &one.offsets()).is_empty());
-        let sent =
-            needed.map(|one| if reduces { one.reduced_to(&ranges) } else { one.bytes.clone() });
+        let sent = needed.map(|one| {
+            if reduces {
+                std::cmp::min_by_key(one.reduced_to(&ranges), one.stored().clone(), Bytes::len)
+            } else {
+                one.stored().clone()
+            }
+        });
         match &sent.collect::<Vec<_>>()[..] {
             [only] => only.clone(),
             several => several.concat().into(),

@@ -5,7 +5,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::records::compression::Compression;
+use crate::records::attributes;
+use crate::records::compression::{Compression, decompress};
 use crate::records::crc::crc32c;
 use crate::records::header::{
     ATTRIBUTES_AT, BATCH_HEADER_SIZE, BatchHeader, CRC_AT, LENGTH_OVERHEAD,
@@ -41,12 +42,28 @@ pub fn excerpt(header: &BatchHeader, batch: &[u8], wanted: &[Range<i64>]) -> Opt
             records_count += 1;
         }
     }
-    let batch_length = i32::try_from(kept.len() - LENGTH_OVERHEAD).ok()?;
-    let header = BatchHeader { batch_length, records_count, ..*header };
-    kept[..BATCH_HEADER_SIZE].copy_from_slice(&header.to_bytes());
-    let crc = crc32c(&kept[ATTRIBUTES_AT..]);
-    kept[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
-    Some(kept.into())
+    sealed(&BatchHeader { records_count, ..*header }, kept)
+}
+
+/// Returns a copy of a compressed batch without its compression, from which excerpts can be taken. `None` if the batch is damaged, or if
+/// its records have more than `bytes_max`.
+pub fn uncompressed(header: &BatchHeader, batch: &[u8], bytes_max: usize) -> Option<Bytes> {
+    header.verify_crc(batch).ok()?;
+    let (head, body) = batch.split_at_checked(BATCH_HEADER_SIZE)?;
+    let records = decompress(header.compression().ok()?, body, bytes_max).ok()?;
+    sealed(
+        &BatchHeader { attributes: header.attributes & !attributes::COMPRESSION, ..*header },
+        [head, &records].concat(),
+    )
+}
+
+/// Writes the header into the first bytes, with the length and the checksum of this batch.
+fn sealed(header: &BatchHeader, mut batch: Vec<u8>) -> Option<Bytes> {
+    let batch_length = i32::try_from(batch.len() - LENGTH_OVERHEAD).ok()?;
+    batch[..BATCH_HEADER_SIZE].copy_from_slice(&BatchHeader { batch_length, ..*header }.to_bytes());
+    let crc = crc32c(&batch[ATTRIBUTES_AT..]);
+    batch[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
+    Some(batch.into())
 }
 
 fn offset_delta(record: &[u8]) -> Option<i32> {

@@ -94,6 +94,16 @@ impl<E: Env> LedQueue<E> {
                 QueueRead::Complete(_) => return Ok(TakeOutcome::Stuck),
                 QueueRead::AwaitsTier => return Ok(TakeOutcome::AwaitsTier),
             };
+            if settings.rules.reorders()
+                && matches!(step, QueueStep::Acquire { .. })
+                && reading.needs_decompression()
+            {
+                let decompressing = self.env.run_blocking(move || {
+                    reading.decompress();
+                    reading
+                });
+                reading = decompressing.await.map_err(|_| ErrorCode::KafkaStorageError)?;
+            }
             let rules = examines.then(|| self.rules(&settings));
             if let Some(rules) = rules.clone() {
                 reading = self.examine(reading, rules, matches!(step, QueueStep::Scan(_))).await?;
