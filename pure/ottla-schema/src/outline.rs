@@ -4,6 +4,8 @@
 pub struct FieldOutline {
     pub kind: FieldKind,
     pub when_empty: EmptyField,
+    /// Whether any text is a value of the field, also the empty one.
+    pub is_free_text: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

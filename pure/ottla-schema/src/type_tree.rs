@@ -30,6 +30,7 @@ pub enum ValueType {
         scale: usize,
     },
     Text,
+    Uuid,
     Bytes,
     /// An open enum also takes numbers that have no symbol.
     Enum {
@@ -94,11 +95,14 @@ impl TypeTree {
         let when_empty = match branches.first() {
             _ if !self.has_required_fields => EmptyField::Absent,
             _ if is_nullable => EmptyField::Null,
-            Some(ValueType::Text | ValueType::Record(_) | ValueType::Map(_)) => EmptyField::Empty,
+            Some(ValueType::Text | ValueType::Uuid | ValueType::Record(_) | ValueType::Map(_)) => {
+                EmptyField::Empty
+            }
             _ => EmptyField::Absent,
         };
+        let is_free_text = branches.contains(&&ValueType::Text);
         let kind = branches.into_iter().map(ValueType::kind).reduce(FieldKind::or);
-        Some(FieldOutline { kind: kind.unwrap_or(FieldKind::Any), when_empty })
+        Some(FieldOutline { kind: kind.unwrap_or(FieldKind::Any), when_empty, is_free_text })
     }
 }
 
@@ -116,6 +120,7 @@ impl ValueType {
                 FieldKind::Any
             }
             Self::Text
+            | Self::Uuid
             | Self::Bytes
             | Self::Duration
             | Self::Enum { .. }

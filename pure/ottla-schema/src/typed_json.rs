@@ -25,6 +25,8 @@ pub struct TypedJson {
     /// The byte offset in `text` and the real type of each string that stands for a long, a decimal or the like. They are sorted by
     /// offset.
     marks: Vec<(u32, QuotedType)>,
+    /// The byte offsets of the values of Protobuf fields that are not set, in order. The text shows their defaults.
+    unset: Vec<u32>,
 }
 
 /// The type of a value that is written as a string, and is not text.
@@ -54,8 +56,14 @@ impl TypedJson {
         Some(self.marks[at].1)
     }
 
+    /// `value` is a slice of [`Self::text`] that begins with the value of a field. False if Protobuf counts that field as not set.
+    pub fn is_set(&self, value: &str) -> bool {
+        let offset = value.as_ptr().addr().wrapping_sub(self.text.as_ptr().addr());
+        self.unset.binary_search_by_key(&offset, |own| *own as usize).is_err()
+    }
+
     pub fn memory_bytes(&self) -> usize {
-        self.text.len() + size_of_val(&self.marks[..])
+        self.text.len() + size_of_val(&self.marks[..]) + size_of_val(&self.unset[..])
     }
 }
 
@@ -78,9 +86,12 @@ impl ValueVisitor for JsonVisitor {
             ValueStep::EndList => text.push(']'),
             ValueStep::BeginObject => self.begin().push('{'),
             ValueStep::BeginList => self.begin().push('['),
-            ValueStep::Member { name, json_name } => {
+            ValueStep::Member { name, json_name, is_set } => {
                 push_quoted(self.begin(), if is_plain { name } else { json_name });
                 self.json.text.push(':');
+                if !is_set {
+                    self.json.unset.push(self.json.text.len() as u32);
+                }
             }
             ValueStep::BeginBranch { label, .. } => self.put(format_args!("{{{}:", Quoted(label))),
             ValueStep::Scalar(value) => self.scalar(value)?,

@@ -19,6 +19,8 @@ pub enum ValueStep<'a> {
     Member {
         name: &'a str,
         json_name: &'a str,
+        /// False for a Protobuf field without presence that has its default.
+        is_set: bool,
     },
     EndObject,
     BeginList,
@@ -65,6 +67,6 @@ pub enum ScalarValue<'a> {
 
 impl ValueStep<'_> {
     pub(crate) fn member(name: &str) -> ValueStep<'_> {
-        ValueStep::Member { name, json_name: name }
+        ValueStep::Member { name, json_name: name, is_set: true }
     }
 }

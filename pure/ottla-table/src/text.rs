@@ -35,14 +35,39 @@ pub struct TextDecoder {
 /// Enough bytes to recognize a byte order mark, or one whole UTF-8 character.
 const LOOK_AHEAD: usize = 4;
 
-const SIGNATURES: [(&[u8], &str); 6] = [
+const SIGNATURES: [(&[u8], &str); 16] = [
     (b"PK\x03\x04", "a ZIP archive, such as an .xlsx or .ods file: save the sheet as CSV"),
     (b"\xd0\xcf\x11\xe0", "an .xls file: save the sheet as CSV"),
     (b"\x1f\x8b", "compressed with gzip: unpack it first"),
     (b"\x28\xb5\x2f\xfd", "compressed with zstd: unpack it first"),
+    (b"\xfd7zXZ", "compressed with xz: unpack it first"),
+    (b"BZh91AY&SY", "compressed with bzip2: unpack it first"),
+    (b"\x04\x22\x4d\x18", "compressed with lz4: unpack it first"),
+    (b"7z\xbc\xaf", "a 7-Zip archive: unpack it first"),
+    (b"PAR1\x15", "a Parquet file: export it as CSV or JSON"),
+    (b"Obj\x01", "an Avro container file: export it as JSON"),
+    (b"ARROW1\0", "an Arrow file: export it as CSV or JSON"),
+    (b"SQLite format 3\0", "an SQLite database: export a table as CSV or JSON"),
+    (b"%PDF-", "a PDF document, and not text"),
+    (b"\x89PNG", "an image, and not text"),
     (b"\xff\xfe\0\0", "UTF-32: save it as UTF-8"),
     (b"\0\0\xfe\xff", "UTF-32: save it as UTF-8"),
 ];
+
+/// Returns false if more of a file's first bytes are needed to tell what it is.
+///
+/// # Errors
+/// The file begins like a known kind that is not text.
+pub fn check_signature(first: &[u8]) -> Result<bool, String> {
+    const TAR_MARK_AT: usize = 257;
+    if first.get(TAR_MARK_AT - 1..).is_some_and(|rest| rest.starts_with(b"\0ustar")) {
+        return Err("the input is a tar archive: unpack it first".to_owned());
+    }
+    match SIGNATURES.iter().find(|(signature, _)| first.starts_with(signature)) {
+        Some((_, kind)) => Err(format!("the input is {kind}")),
+        None => Ok(!SIGNATURES.iter().any(|(signature, _)| signature.starts_with(first))),
+    }
+}
 
 /// The text of a whole file.
 ///
@@ -95,15 +120,10 @@ impl TextDecoder {
         out: &mut String,
     ) -> Result<Option<&'static Encoding>, String> {
         if !self.has_begun {
-            if self.pending.len() < LOOK_AHEAD && !is_last {
+            if (!check_signature(&self.pending)? || self.pending.len() < LOOK_AHEAD) && !is_last {
                 return Ok(None);
             }
             self.has_begun = true;
-            if let Some((_, kind)) =
-                SIGNATURES.iter().find(|(first, _)| self.pending.starts_with(first))
-            {
-                return Err(format!("the input is {kind}"));
-            }
             let marked = Encoding::for_bom(&self.pending);
             self.pending.drain(..marked.map_or(0, |(_, length)| length));
             let known = marked.map(|(encoding, _)| encoding).or(self.named.map(|named| named.0));

@@ -77,10 +77,11 @@ pub async fn find(
     admin.find_offsets(&position.goals(partitions, now_ms), isolation).await
 }
 
+/// The plausible timestamps in milliseconds, from the year 1973 to 5138. A number outside this range probably has another unit.
+pub(crate) const USUAL_MS: std::ops::Range<i64> = 100_000_000_000..100_000_000_000_000;
+
 /// Parses a time such as `1700000000000`, `1700000000s`, `2026-11-22`, `2026-11-22T18:00:00Z`, `-90s`, `-15m`, `-1h` or `-2d`.
 fn time_position(text: &str) -> Result<Position, String> {
-    /// The plausible timestamps in milliseconds, from the year 1973 to 5138. A number outside this range probably has another unit.
-    const USUAL_MS: std::ops::Range<i64> = 100_000_000_000..100_000_000_000_000;
     let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
     if let Some(ago) = text.strip_prefix('-') {
         return units::seconds(ago).map(ms).map(Position::Ago);

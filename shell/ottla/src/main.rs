@@ -3,7 +3,6 @@
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 
-use clap::Parser;
 use ottla_client::NodeBuild;
 use ottla_tools::exit::Exit;
 use ottla_tools::{commands, output};
@@ -13,6 +12,7 @@ mod drop_in;
 mod exposure;
 mod features;
 mod join;
+mod kafka_flags;
 mod loading;
 mod logging;
 mod manuals;
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
     let cli = match commands::scripts::dispatch(std::env::args_os().collect()) {
         ControlFlow::Break(exit) => return exit,
         ControlFlow::Continue(line) => {
-            Cli::try_parse_from(line).unwrap_or_else(|error| features::refuse_line(&error))
+            kafka_flags::parse(line).unwrap_or_else(|error| features::refuse_line(&error))
         }
     };
     run(cli).into()

@@ -94,6 +94,13 @@ impl AvroEncoder<'_> {
 
     fn scalar(&mut self, this: &AvroType, json: &JsonText) -> Result<(), PayloadError> {
         let unfit = || PayloadError::new(format_args!("{json} is not a valid {}", this.label()));
+        if let (Some(time), JsonText::Number(digits) | JsonText::String(digits)) = (this.time, json)
+            && self.style == JsonStyle::Plain
+            && !self.in_default
+            && let Ok(number) = digits.parse()
+        {
+            time.check_unit(number)?;
+        }
         match (&this.shape, json) {
             (_, JsonText::String(text)) if this.time.is_some() && text.parse::<i64>().is_err() => {
                 put_zigzag(&mut self.out, this.time.ok_or_else(unfit)?.number(text)?);

@@ -35,6 +35,43 @@ impl AvroTime {
         Some(Self { kind, unit_nanos })
     }
 
+    /// Rejects a number that most likely has another unit, such as seconds in a field of milliseconds. It would be stored as a time in
+    /// 1970, or thousands of years ahead. Placeholders such as 0, 1 and the largest long pass.
+    pub(super) fn check_unit(self, number: i64) -> Result<(), PayloadError> {
+        /// The years 1973 to 2100.
+        const USUAL_MS: std::ops::Range<i128> = 100_000_000_000..4_102_444_800_000;
+        const YEAR_10000_MS: i128 = 253_402_300_800_000;
+        /// The years 2000 to 2029, as a spreadsheet counts their days from 1900.
+        const SPREADSHEET_DAYS: std::ops::Range<i64> = 36_526..47_481;
+        const PLACEHOLDER_MAX: i64 = 10_000;
+        let ms = i128::from(number) * i128::from(self.unit_nanos) / 1_000_000;
+        let has_other_unit = match self.kind {
+            TimeKind::TimeOfDay => false,
+            TimeKind::Date => {
+                SPREADSHEET_DAYS.contains(&number)
+                    || ms >= YEAR_10000_MS && number < i32::MAX.into()
+            }
+            _ if ms < USUAL_MS.start => number > PLACEHOLDER_MAX,
+            _ => {
+                ms >= YEAR_10000_MS
+                    && [1000, 1_000_000].iter().any(|factor| USUAL_MS.contains(&(ms / factor)))
+            }
+        };
+        if !has_other_unit {
+            return Ok(());
+        }
+        let unit = match self.unit_nanos {
+            1 => "nanoseconds",
+            1000 => "microseconds",
+            1_000_000 => "milliseconds",
+            _ => "days",
+        };
+        Err(PayloadError::new(format_args!(
+            "{number} does not seem to count {unit} since 1970; write a text such as \"{}\", or keep the number with `produce --json-style standard`",
+            self.kind.example()
+        )))
+    }
+
     /// Parses a date or time into this type's number. It fails instead of rounding.
     pub(super) fn number(self, text: &str) -> Result<i64, PayloadError> {
         let unfit = |problem: &str| PayloadError::new(format_args!("{text:?} {problem}"));

@@ -25,6 +25,14 @@ fn type_of(this: &AvroType) -> ValueType {
         AvroShape::Float => ValueType::Float,
         AvroShape::Double => ValueType::Double,
         AvroShape::Bytes | AvroShape::Fixed(_) => ValueType::Bytes,
+        AvroShape::String
+            if this
+                .properties
+                .iter()
+                .any(|(name, value)| name == "logicalType" && value.as_str() == Some("uuid")) =>
+        {
+            ValueType::Uuid
+        }
         AvroShape::String => ValueType::Text,
         AvroShape::Enum { symbols, .. } => {
             ValueType::Enum { symbols: symbols.clone(), is_open: false }

@@ -47,7 +47,11 @@ impl JsonSchema {
             FieldKind::Text | FieldKind::Nested if is_required => EmptyField::Empty,
             _ => EmptyField::Absent,
         };
-        Some(FieldOutline { kind, when_empty })
+        let is_limited =
+            |keyword: &&str| nodes.iter().any(|node| listed(node, keyword).next().is_some());
+        let is_free_text = kind == FieldKind::Text
+            && !["enum", "const", "format", "pattern", "minLength"].iter().any(is_limited);
+        Some(FieldOutline { kind, when_empty, is_free_text })
     }
 
     /// Returns the subschemas in `pending`, and all that apply to the same value through `$ref`, `allOf` and the like.

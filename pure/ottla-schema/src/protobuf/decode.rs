@@ -109,7 +109,12 @@ impl<'a> ProtobufDecoder<'a> {
             if own.is_empty() && self.schema.has_presence(&field) {
                 continue;
             }
-            self.put(ValueStep::Member { name: field.name(), json_name: field.json_name() })?;
+            let is_set = !has_default(&field, own) || self.schema.has_presence(&field);
+            self.put(ValueStep::Member {
+                name: field.name(),
+                json_name: field.json_name(),
+                is_set,
+            })?;
             self.field(&field, own).map_err(|error| error.in_field(field.name()))?;
         }
         let others = found.chunk_by(|a, b| a.number == b.number);
@@ -229,5 +234,17 @@ fn integer(kind: &Kind, bits: u64) -> i128 {
         Kind::Int64 | Kind::Sfixed64 => (bits as i64).into(),
         Kind::Sint64 => unfolded(bits).into(),
         _ => bits.into(),
+    }
+}
+
+/// Whether a field is zero or empty. Some encoders write such a value, although they need not.
+fn has_default(field: &FieldDescriptor, own: &[WireField<'_>]) -> bool {
+    match own.last() {
+        None => true,
+        Some(_) if field.is_list() || field.is_map() => {
+            field.is_packed() && own.iter().all(|one| one.bytes.is_empty())
+        }
+        Some(last) if last.wire_type() == SIZED => last.bytes.is_empty(),
+        Some(last) => last.bytes.iter().all(|byte| *byte == 0),
     }
 }

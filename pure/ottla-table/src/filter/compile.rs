@@ -2,7 +2,7 @@
 //! once, each read of a loop variable is charged to the step limit by its size, and operators become functions that know typed
 //! values.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use cel::common::ast::{CallExpr, EntryExpr, Expr, LiteralValue, SourceInfo, operators};
 use cel::common::types::{CelBool, STRING_TYPE};
@@ -10,12 +10,12 @@ use cel::common::value::CowVal;
 use cel::parser::Parser;
 use cel::{Env, IdedExpr};
 use ottla_schema::calendar;
-use regex::RegexBuilder;
+use regex::{Regex, RegexBuilder};
 
 use super::CompiledFilter;
 use super::cost::{self, NODE_STEPS};
 use super::fields::{FieldLocation, FieldPlan, FieldUse};
-use super::functions::{self, ARITHMETIC, COMPARISONS, NO_TIME, SPEND};
+use super::functions::{self, ARITHMETIC, COMPARISONS, NO_MILLISECONDS, NO_TIME, SPEND};
 use super::syntax_error::FilterSyntaxError;
 use super::typed::text_of;
 
@@ -53,6 +53,7 @@ pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterSyntaxError> {
             format!("a filter has at most {TEXT_BYTES_MAX} bytes"),
         ));
     }
+    reject_bare_date(text)?;
     let parser = Parser::new().max_recursion_depth(DEPTH_MAX).error_recovery_limit(1);
     let parsed = parser.enable_ident_escape_syntax(true).parse_with_source_info(text);
     let (mut expression, source) =
@@ -66,6 +67,69 @@ pub(super) fn compile(text: &str) -> Result<CompiledFilter, FilterSyntaxError> {
     compiler.rewrite(&mut expression, FieldUse::Value)?;
     let FilterCompiler { env, plan, round_steps, .. } = compiler;
     Ok(CompiledFilter { env: Arc::new(env), expression, plan, round_steps })
+}
+
+/// CEL would subtract or divide the parts of a date without quotes, and compare the result as milliseconds since 1970.
+fn reject_bare_date(text: &str) -> Result<(), FilterSyntaxError> {
+    static STRING_OR_DATE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        let [year, month, day] =
+            ["(?:19|2[01]|99)[0-9]{2}", "(?:1[0-2]|0?[1-9])", "(?:[12][0-9]|3[01]|0?[1-9])"];
+        let dates =
+            format!("{year}[-/]{month}[-/]{day}|{day}[-/]{day}[-/]{year}|{year}-(?:0[1-9]|1[0-2])");
+        Regex::new(&format!(
+            r#""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|(?:^|[^0-9A-Za-z_./"'])({dates})(?:$|[^0-9./])"#
+        ))
+        .ok()
+    });
+    let mut found = STRING_OR_DATE.iter().flat_map(|pattern| pattern.captures_iter(text));
+    let Some(date) = found.find_map(|found| found.get(1)) else { return Ok(()) };
+    let shown =
+        if calendar::nanos_of(date.as_str()).is_some() { date.as_str() } else { "2026-11-22" };
+    let reason = format!(
+        "a date needs quotes: write timestamp(\"{shown}\"), or \"{shown}\" for a field with text. To calculate, put spaces around the signs"
+    );
+    Err(FilterSyntaxError::new(text, date.start(), reason))
+}
+
+/// Whether an expression is a number of the key or the value, or is calculated from one without a conversion.
+///
+/// Such a number is a double in JSON, and may be an integer with a schema. So its quotient keeps its fraction, or the same rows would give
+/// different answers.
+fn is_payload_number(node: &IdedExpr) -> bool {
+    match (path_of(node), &node.expr) {
+        (Some((_, names)), _) => {
+            !is_among("partition offset timestamp timestampMs", without_record(&names)[0])
+        }
+        (None, Expr::Select(_)) => true,
+        (None, Expr::Call(CallExpr { func_name, args, .. })) => {
+            let passes_type =
+                [operators::INDEX, operators::NEGATE, operators::CONDITIONAL, functions::RATIO]
+                    .contains(&func_name.as_str());
+            (passes_type || ARITHMETIC.contains(&func_name.as_str()))
+                && args.iter().any(is_payload_number)
+        }
+        _ => false,
+    }
+}
+
+/// The value of a written number, or of a sum or product of such numbers.
+fn constant(node: &IdedExpr) -> Option<f64> {
+    match &node.expr {
+        Expr::Literal(LiteralValue::Int(number)) => Some(*number.inner() as f64),
+        Expr::Literal(LiteralValue::Double(number)) => Some(*number.inner()),
+        Expr::Call(CallExpr { func_name, args, .. }) => match (func_name.as_str(), &args[..]) {
+            (operators::ADD, [left, right]) => Some(constant(left)? + constant(right)?),
+            (operators::SUBSTRACT, [left, right]) => Some(constant(left)? - constant(right)?),
+            (operators::MULTIPLY, [left, right]) => Some(constant(left)? * constant(right)?),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Removes the prefix `record.` of kafbat UI.
+fn without_record<'a, 'n>(names: &'a [&'n str]) -> &'a [&'n str] {
+    if names.len() > 1 && names[0] == "record" { &names[1..] } else { names }
 }
 
 fn wrap(node: &mut IdedExpr, function: &str) {
@@ -92,7 +156,7 @@ fn convert_arguments(name: &str, call: &mut CallExpr) {
 }
 
 /// Makes the divisions in an expression keep their fraction. CEL's integer division drops it, which is wrong if the quotient is
-/// compared with a double such as 0.5.
+/// compared or calculated with a double such as 0.5.
 fn keep_fraction(node: &mut IdedExpr) {
     let Expr::Call(call) = &mut node.expr else { return };
     if ARITHMETIC.contains(&call.func_name.as_str()) && call.func_name != operators::MODULO {
@@ -170,6 +234,20 @@ impl FilterCompiler<'_> {
             Expr::Ident(name) if name.starts_with('@') => {}
             Expr::Ident(_) => wrap(node, SPEND),
             Expr::Literal(literal) => self.steps += cost::size_of(literal.to_val().as_ref()),
+            Expr::Select(select) if select.test => {
+                self.rewrite(&mut select.operand, FieldUse::Value)?;
+                self.plan.tested_members.push(select.field.clone());
+                let name = IdedExpr {
+                    id: node.id,
+                    expr: Expr::Literal(LiteralValue::String(select.field.clone().into())),
+                };
+                let args = vec![std::mem::take(&mut *select.operand), name];
+                node.expr = Expr::Call(CallExpr {
+                    func_name: functions::HAS.to_owned(),
+                    target: None,
+                    args,
+                });
+            }
             Expr::Select(select) => self.rewrite(&mut select.operand, FieldUse::Value)?,
             Expr::Call(call) => self.rewrite_call(node.id, call)?,
             Expr::List(list) => self.rewrite_all(&mut list.elements)?,
@@ -215,6 +293,9 @@ impl FilterCompiler<'_> {
         {
             call.func_name = name;
             call.target = None;
+        }
+        if call.func_name == operators::DIVIDE && call.args.iter().any(is_payload_number) {
+            functions::RATIO.clone_into(&mut call.func_name);
         }
         let name = call.func_name.clone();
         let known = if call.target.is_some() { METHODS } else { FUNCTIONS };
@@ -265,7 +346,20 @@ impl FilterCompiler<'_> {
         let is_operator = (is_comparison || ARITHMETIC.contains(&name)) && !is_of_macro;
         let is_double =
             |node: &IdedExpr| matches!(node.expr, Expr::Literal(LiteralValue::Double(_)));
-        if is_comparison && call.args.iter().any(is_double) {
+        let is_timestamp = |node: &IdedExpr| {
+            path_of(node).is_some_and(|(_, names)| {
+                matches!(without_record(&names), ["timestamp" | "timestampMs"])
+            })
+        };
+        let has_other_unit =
+            |node: &&IdedExpr| constant(node).is_some_and(functions::is_other_time_unit);
+        if is_comparison
+            && call.args.iter().any(is_timestamp)
+            && let Some(number) = call.args.iter().find(has_other_unit)
+        {
+            return Err(self.syntax_error(number.id, "", NO_MILLISECONDS.to_owned()));
+        }
+        if is_operator && name != operators::MODULO && call.args.iter().any(is_double) {
             call.args.iter_mut().for_each(keep_fraction);
         }
         let is_numeric =
@@ -276,6 +370,13 @@ impl FilterCompiler<'_> {
                 node,
                 if is_numeric && !is_container { FieldUse::Number } else { FieldUse::Value },
             )?;
+        }
+        // The conversion drops the fraction anyway, and a double would round the quotient of large integers.
+        if let ("int" | "uint", [IdedExpr { expr: Expr::Call(inner), .. }]) =
+            (name, &mut call.args[..])
+            && inner.func_name == functions::RATIO
+        {
+            inner.func_name = functions::name_of(operators::DIVIDE);
         }
         convert_arguments(name, call);
         if is_operator {
@@ -320,7 +421,7 @@ impl FilterCompiler<'_> {
     /// Resolves a field path to its location in the record. It also accepts the spellings of kafbat UI: the prefix `record.`,
     /// `keyAsText`, `valueAsText` and `timestampMs`.
     fn place(&mut self, names: &[&str]) -> Result<FieldLocation, String> {
-        let names = if names.len() > 1 && names[0] == "record" { &names[1..] } else { names };
+        let names = without_record(names);
         Ok(match names {
             [part @ ("key" | "value"), path @ ..] => {
                 let part = usize::from(*part == "value");

@@ -30,6 +30,8 @@ pub(super) struct FieldPlan {
     pub(super) reads_parts: [bool; 2],
     pub(super) reads_headers: bool,
     pub(super) asks_presence: bool,
+    /// The fields that `has` tests in computed values, such as the items of a loop.
+    pub(super) tested_members: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,6 +65,7 @@ impl FieldPlan {
             reads_parts: [false; 2],
             reads_headers: false,
             asks_presence: false,
+            tested_members: Vec::new(),
         }
     }
 
@@ -114,7 +117,8 @@ impl<'a> FieldValues<'a> {
     /// The limit that the named fields exceed.
     pub(super) fn of(plan: &FieldPlan, record: &RecordView<'a>) -> Result<FieldValues<'a>, String> {
         let parts = [record.key, record.value];
-        let left = Cell::new(VALUES_MAX);
+        let scope =
+            ValueScope { left: Cell::new(VALUES_MAX), tested_members: &plan.tested_members };
         let found = find_nodes(plan, parts);
         let mut values =
             FieldValues { slots: Vec::with_capacity(plan.slots.len()), ..Self::default() };
@@ -134,18 +138,20 @@ impl<'a> FieldValues<'a> {
                 {
                     Some(flag(!matches!(parts[*part], PartView::Null)))
                 }
-                FieldLocation::Node(_, node) if *usage == FieldUse::Presence => {
-                    Some(flag(found[*node].is_some()))
+                FieldLocation::Node(part, node) if *usage == FieldUse::Presence => {
+                    Some(flag(found[*node].is_some_and(|json| {
+                        parts[*part].decoded().is_none_or(|typed| typed.is_set(json))
+                    })))
                 }
                 FieldLocation::Node(part, node) if *node > 1 => found[*node].and_then(|json| {
                     let typed = parts[*part].decoded();
                     let is_loose = *usage == FieldUse::Number && typed.is_some();
-                    let value = from_json(json, typed, is_loose, &left);
+                    let value = from_json(json, typed, is_loose, &scope);
                     values.unreadable = values.unreadable.or(value.is_none().then_some(BAD_JSON));
                     value
                 }),
                 FieldLocation::Node(part, _) => {
-                    let value = whole(parts[*part], *usage, &left);
+                    let value = whole(parts[*part], *usage, &scope);
                     values.unreadable = values.unreadable.or(value.is_none().then_some(BAD_JSON));
                     value
                 }
@@ -159,14 +165,14 @@ impl<'a> FieldValues<'a> {
                     header(name).map(|(_, value)| plain(PartView::new(*value, None), *usage))
                 }
                 _ if *usage == FieldUse::Presence => Some(flag(true)),
-                FieldLocation::Headers => Some(headers(record, &left)),
+                FieldLocation::Headers => Some(headers(record, &scope.left)),
                 FieldLocation::Partition => {
                     Some(Box::new(CelInt::from(i64::from(record.partition))))
                 }
                 FieldLocation::Offset => Some(Box::new(CelInt::from(record.offset))),
                 FieldLocation::Timestamp => Some(Box::new(CelInt::from(record.timestamp))),
             };
-            if left.get() == 0 {
+            if scope.left.get() == 0 {
                 return Err(format!("reads more than {VALUES_MAX} values"));
             }
             values.lacks_field |= value.is_none();
@@ -220,13 +226,17 @@ fn text(text: Cow<'_, str>) -> FieldValue<'_> {
 }
 
 /// A whole key or value: JSON if it is an object, an array or a string. `None` if it has a schema, and cannot be read.
-fn whole<'a>(part: PartView<'a>, usage: FieldUse, left: &Cell<usize>) -> Option<FieldValue<'a>> {
+fn whole<'a>(
+    part: PartView<'a>,
+    usage: FieldUse,
+    scope: &ValueScope<'_>,
+) -> Option<FieldValue<'a>> {
     let is_loose = usage == FieldUse::Number;
     if let Some(typed) = part.decoded() {
-        return from_json(&typed.text, Some(typed), is_loose, left);
+        return from_json(&typed.text, Some(typed), is_loose, scope);
     }
     let json = part.text().filter(|text| text.trim_ascii_start().starts_with(['{', '[', '"']));
-    let value = json.and_then(|json| from_json(json, None, is_loose, left));
+    let value = json.and_then(|json| from_json(json, None, is_loose, scope));
     Some(value.unwrap_or_else(|| plain(part, usage)))
 }
 
@@ -269,9 +279,9 @@ fn from_json<'a>(
     json: &'a str,
     typed: Option<&'a TypedJson>,
     is_loose: bool,
-    left: &Cell<usize>,
+    scope: &ValueScope<'_>,
 ) -> Option<FieldValue<'a>> {
-    let maker = ValueMaker { left, typed, rest: &Cell::new(json) };
+    let maker = ValueMaker { scope, typed, rest: &Cell::new(json) };
     if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
         return maker.number(json);
     }
@@ -285,11 +295,22 @@ fn from_json<'a>(
     maker.deserialize(&mut from).ok().filter(|_| from.end().is_ok())
 }
 
+/// The state that all values of one record share.
+struct ValueScope<'a> {
+    /// The number of values that may still be built.
+    left: Cell<usize>,
+    tested_members: &'a [String],
+}
+
+/// The name of the further entry by which a map says that one of its Protobuf fields is not set.
+pub(super) fn unset_mark(name: &str) -> String {
+    format!("\0{name}")
+}
+
 /// Makes a value of CEL from JSON.
 #[derive(Clone, Copy)]
 struct ValueMaker<'c, 'a> {
-    /// The number of values that may still be built.
-    left: &'c Cell<usize>,
+    scope: &'c ValueScope<'c>,
     typed: Option<&'a TypedJson>,
     /// The JSON after the last string or number. The parser reports neither their positions nor their digits.
     rest: &'c Cell<&'a str>,
@@ -330,8 +351,8 @@ impl<'a> DeserializeSeed<'a> for ValueMaker<'_, 'a> {
     type Value = FieldValue<'a>;
 
     fn deserialize<D: Deserializer<'a>>(self, from: D) -> Result<FieldValue<'a>, D::Error> {
-        let left = self.left.get().checked_sub(1);
-        self.left.set(left.ok_or_else(|| de::Error::custom("too many values"))?);
+        let left = self.scope.left.get().checked_sub(1);
+        self.scope.left.set(left.ok_or_else(|| de::Error::custom("too many values"))?);
         from.deserialize_any(self)
     }
 }
@@ -383,6 +404,13 @@ impl<'a> Visitor<'a> for ValueMaker<'_, 'a> {
         let mut map = CelMap::default().into_inner();
         while let Some(name) = from.next_key::<String>()? {
             self.next_literal();
+            if self.scope.tested_members.contains(&name)
+                && self
+                    .typed
+                    .is_some_and(|typed| !typed.is_set(self.rest.get().trim_start_matches(':')))
+            {
+                map.insert(CelMapKey::from(unset_mark(&name)), flag(true));
+            }
             map.insert(CelMapKey::from(name), from.next_value_seed(self)?);
         }
         Ok(Box::new(CelMap::from(map)))

@@ -22,6 +22,7 @@ use cel::{DeclarationError, Env, ExecutionError};
 use ottla_schema::QuotedType;
 
 use super::cost;
+use super::fields::unset_mark;
 use super::number::FilterNumber;
 use super::typed::{self, TypedScalar, number_of, text_of};
 
@@ -31,6 +32,8 @@ pub(super) const ARITHMETIC: [&str; 5] = [ADD, SUBSTRACT, MULTIPLY, DIVIDE, MODU
 
 /// Charges the size of its argument to the step limit.
 pub(super) const SPEND: &str = "@spend";
+/// `has` for a field of a computed value.
+pub(super) const HAS: &str = "@has";
 /// A division that keeps the fraction of two integers.
 pub(super) const RATIO: &str = "@ratio";
 /// These three functions convert a typed value for one of CEL's functions: to its text, to a number, or to an integer if it is
@@ -45,6 +48,13 @@ pub(super) const EVAL_ERROR: &str = "@unfit";
 pub(super) const NULL: &str = "@null";
 
 pub(super) const NO_TIME: &str = "write a time as 2026-11-22 or 2026-11-22T18:00:00Z";
+
+/// Numbers that people write for a time: a year, a date such as 20261122, or seconds. As milliseconds, they are a few weeks of 1970.
+pub(super) fn is_other_time_unit(number: f64) -> bool {
+    [1900.0..2200.0, 19e6..22e6, 9e8..5e9].iter().any(|range| range.contains(&number))
+}
+
+pub(super) const NO_MILLISECONDS: &str = "a time counts milliseconds since 1970; multiply seconds by 1000, or write timestamp(\"2026-11-22\")";
 
 type Arguments<'b, 'v> = Vec<CowVal<'b, 'v>>;
 type FunctionOutcome<'b, 'v> = Result<CowVal<'b, 'v>, ExecutionError>;
@@ -61,6 +71,7 @@ pub(super) fn environment() -> Result<Env, DeclarationError> {
     env.add_overload(AS_TEXT, AS_TEXT, vec![DYN_TYPE], as_text)?;
     env.add_overload(AS_NUMBER, AS_NUMBER, vec![DYN_TYPE], as_number)?;
     env.add_overload(AS_INDEX, AS_INDEX, vec![DYN_TYPE], as_index)?;
+    env.add_overload(HAS, HAS, vec![DYN_TYPE, STRING_TYPE], has)?;
     env.add_overload(RATIO, RATIO, vec![DYN_TYPE, DYN_TYPE], ratio)?;
     env.add_overload(BASE64[0], BASE64[0], vec![STRING_TYPE], base64_decode)?;
     env.add_overload(BASE64[1], BASE64[1], vec![BYTES_TYPE], base64_encode)?;
@@ -82,6 +93,16 @@ pub(super) fn environment() -> Result<Env, DeclarationError> {
 }
 
 fn compare(operator: &str, left: &dyn Val, right: &dyn Val) -> Result<bool, ExecutionError> {
+    let has_other_unit = |time: &dyn Val, number: &dyn Val| {
+        time.downcast_ref::<TypedScalar>().is_some_and(|typed| typed.kind == QuotedType::Time)
+            && number
+                .downcast_ref::<TypedScalar>()
+                .is_none_or(|typed| typed.kind != QuotedType::Time)
+            && number_of(number).is_some_and(|number| is_other_time_unit(number.double()))
+    };
+    if has_other_unit(left, right) || has_other_unit(right, left) {
+        return Err(ExecutionError::function_error(EVAL_ERROR, NO_MILLISECONDS));
+    }
     let wanted: &[Ordering] = match operator {
         EQUALS => return equals(operator, left, right),
         NOT_EQUALS => return equals(operator, left, right).map(|is_equal| !is_equal),
@@ -217,11 +238,21 @@ fn calculate<'b, 'v>(operator: &str, both: &[CowVal<'b, 'v>]) -> FunctionOutcome
 
 fn ratio<'b, 'v>(both: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
     match (number_of(both[0].as_ref()), number_of(both[1].as_ref())) {
-        (Some(FilterNumber::Integer(left)), Some(FilterNumber::Integer(right))) if right != 0 => {
+        (Some(FilterNumber::Integer(left)), Some(FilterNumber::Integer(right)))
+            if left.checked_rem(right).is_some_and(|rest| rest != 0) =>
+        {
             Ok(CowVal::Owned(typed::value_of(FilterNumber::Double(left as f64 / right as f64))))
         }
         _ => calculate(DIVIDE, &both),
     }
+}
+
+fn has<'b, 'v>(both: Arguments<'b, 'v>) -> FunctionOutcome<'b, 'v> {
+    let map = both[0].downcast_ref::<CelMap<'_>>().and_then(|map| map.as_container());
+    let contains =
+        |name: String| map.is_some_and(|map| map.contains(&CelString::from(name)) == Ok(true));
+    let name = text_of(both[1].as_ref()).unwrap_or_default();
+    Ok(CowVal::owned(CelBool::from(contains(name.to_owned()) && !contains(unset_mark(name)))))
 }
 
 fn is_null(value: &dyn Val) -> bool {

@@ -207,12 +207,54 @@ fn longs_and_durations_of_protobuf_are_numbers_wherever_they_stand() {
                 "value.items.exists(i, i.sku == 5) && value.items[0].note == 'a\"1'",
                 "7 in value.refs && value.refs == [7, 18446744073709551615u]",
                 "value.refs[1] != 18446744073709551614u && value.refs.exists_one(r, r > 7)",
-                "value.paid / value.due == 0 && value.paid / value.due > 0.5",
+                "value.paid / value.due * 100 == 75 && int(value.paid) / int(value.due) == 0 && value.paid / value.due > 0.5",
                 "value.paid == '900' && string(value.paid) == value.code && int(value.due) == 1200",
                 "value.paid.startsWith('9') && value.due.matches('^12') && type(value.paid) == int",
+                "int(value.refs[1] / 1000) == 18446744073709551",
                 "value.took > '9s' && value.took == 10000 && value.rate > 1e300",
             ],
         );
+    }
+}
+
+#[test]
+fn a_protobuf_field_with_its_default_is_not_set() {
+    let schema = r#"syntax = "proto3"; message M { string a = 1; int64 b = 2; repeated M items = 3; optional int32 c = 4; }"#;
+    let order = decoded(
+        SchemaFormat::Protobuf,
+        schema,
+        JsonStyle::Plain,
+        r#"{"b":1,"c":0,"items":[{"a":"x"},{}]}"#,
+    );
+    assert_all_match(
+        PartView::Decoded(&order),
+        &[
+            "!has(value.a) && value.a == '' && has(value.b) && has(value.c) && has(value.items)",
+            "value.items.exists_one(i, has(i.a)) && value.items.all(i, !has(i.items) && !has(i.b) && i.b == 0) && !has(value.items[1].a)",
+        ],
+    );
+    let schema = ParsedSchema::parse(SchemaFormat::Protobuf, schema, &[]).unwrap();
+    let written_defaults =
+        schema.to_typed_json(JsonStyle::Plain, &[], b"\x0a\x00\x10\x00").unwrap();
+    assert_all_match(PartView::Decoded(&written_defaults), &["!has(value.a) && !has(value.b)"]);
+}
+
+#[test]
+fn a_date_without_quotes_and_a_time_in_seconds_are_rejected() {
+    let refusal = |time: &str| {
+        format!("timestamp > {time}").parse::<RecordFilter>().err().map(|error| error.to_string())
+    };
+    for date in ["2099-12-31", "2026-04-03T10:00Z", "2026/4/3", "03/04/2026", "2026-04"] {
+        assert!(refusal(date).unwrap().contains("a date needs quotes"), "{date}");
+    }
+    assert!(refusal("1767225600 - 60 * 60").unwrap().contains("seconds"));
+    for time in [
+        "offset + 2026 - 4 - 3",
+        "timestamp('2026-04-03')",
+        "offset/2000/10/5",
+        "1767225600 * 1000",
+    ] {
+        assert_eq!(refusal(time), None);
     }
 }
 

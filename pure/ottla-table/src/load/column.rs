@@ -17,7 +17,12 @@ pub(super) struct SheetColumn {
     /// The words that mean null: those that the user has given, and database spellings such as NULL that occur in other columns.
     pub(super) null_words: Vec<String>,
     pub(super) bare_null_words: Vec<&'static str>,
+    /// Whether the file tells an empty text from null, by quotes.
+    pub(super) has_empty_texts: bool,
+    /// False if the schema takes no empty text, as for an enum.
+    pub(super) is_free_text: bool,
     has_numbers: bool,
+    first_lost_empty: Option<(u64, String)>,
     /// The row number and the text of the first cell that was read as text.
     first_text: Option<(u64, String)>,
     first_ambiguous: Option<(u64, String)>,
@@ -47,7 +52,10 @@ impl SheetColumn {
             cells: CellType::Guessed(ColumnType::Auto),
             null_words: Vec::new(),
             bare_null_words: Vec::new(),
+            has_empty_texts: false,
+            is_free_text: true,
             has_numbers: false,
+            first_lost_empty: None,
             first_text: None,
             first_ambiguous: None,
             first_bad_date: None,
@@ -119,10 +127,11 @@ impl SheetColumn {
     /// Whether the cell has no value.
     pub(super) fn is_null(&mut self, row: &CsvRow<'_>) -> bool {
         let cell = row.cell(self.at);
-        if cell.is_empty()
-            || !self.null_words.is_empty() && self.null_words.iter().any(|word| word == cell)
-        {
+        if !self.null_words.is_empty() && self.null_words.iter().any(|word| word == cell) {
             return true;
+        }
+        if cell.is_empty() {
+            return !self.is_empty_text(row);
         }
         let is_nan =
             || self.cells == CellType::Declared(FieldKind::Number) && matches!(cell, "NaN" | "nan");
@@ -137,6 +146,25 @@ impl SheetColumn {
             self.first_kept_word.get_or_insert_with(|| (row.number, quoted(cell)));
         }
         is_null
+    }
+
+    /// Databases write an empty text as "" if null is an empty cell, and as an empty cell if null is \N.
+    fn is_empty_text(&mut self, row: &CsvRow<'_>) -> bool {
+        if !self.is_free_text
+            || self.has_no_text()
+            || self.cells == CellType::Unknown
+            || self.at >= row.len()
+        {
+            return false;
+        }
+        let is_quoted = row.is_quoted(self.at);
+        let is_text = is_quoted && self.has_empty_texts
+            || self.bare_null_words.contains(&r"\N")
+            || self.null_words.iter().any(|word| word == r"\N");
+        if !is_text && (is_quoted || !self.bare_null_words.is_empty()) {
+            self.first_lost_empty.get_or_insert_with(|| (row.number, quoted("")));
+        }
+        is_text
     }
 
     pub(super) fn write(
@@ -240,6 +268,10 @@ impl SheetColumn {
                 "stay as they are; --dates needs a day of the calendar and a year of four digits",
             ),
             about(&self.first_null_word, "count as empty"),
+            about(
+                &self.first_lost_empty,
+                "count as having no value, because the file does not tell that from an empty text",
+            ),
             about(&self.first_kept_word, "stay text; --null-word names a word that means no value"),
         ];
         notes.into_iter().flatten()

@@ -98,8 +98,9 @@ pub(super) fn find(
 }
 
 fn usual_dialect(delimiter: u8, options: &LoadOptions) -> CsvDialect {
-    let has_quotes = options.quoting != Some(CellQuoting::None);
-    CsvDialect { delimiter, has_quotes, has_padding: false }
+    let has_quotes = matches!(options.quoting, None | Some(CellQuoting::Double));
+    let has_escapes = options.quoting == Some(CellQuoting::Backslash);
+    CsvDialect { delimiter, has_quotes, has_escapes, has_padding: false }
 }
 
 /// Decides about padding and quotes for one delimiter.

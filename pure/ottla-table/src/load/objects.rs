@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use ottla_schema::{EmptyField, FieldKind, FieldOutline, SchemaFields};
 
-use super::cells::CellRules;
+use super::cells::{self, CellRules};
 use super::column::{CellType, DATABASE_NULLS, SheetColumn};
 use super::layout::SampleRow;
-use super::options::{ColumnChoice, ColumnType, LoadOptions};
+use super::options::{CellQuoting, ColumnChoice, ColumnType, LoadOptions};
 use super::rows::CsvRow;
 use super::{LoadSchemas, TargetSchema, quoted};
 use crate::json;
@@ -69,6 +69,13 @@ impl RowShape {
                 .zip(&row.quoted)
                 .any(|(cell, is_quoted)| !is_quoted && json::is_number(cell))
         });
+        // A file that quotes all texts may also quote the cells without a value.
+        let has_empty_texts = names.len() > 1
+            && input.sample.iter().any(|row| {
+                row.cells.iter().zip(&row.quoted).any(|(cell, is_quoted)| {
+                    !is_quoted && !json::is_number(cell) && cells::boolean(cell).is_none()
+                })
+            });
         let mut shape = RowShape {
             columns: Vec::new(),
             fields: Vec::new(),
@@ -80,10 +87,17 @@ impl RowShape {
         for (at, name) in names.iter().enumerate() {
             let mut column = SheetColumn::new(name.clone(), at);
             column.null_words = null_words(name, &names, options);
+            column.has_empty_texts = has_empty_texts;
+            column
+                .bare_null_words
+                .extend((options.quoting == Some(CellQuoting::Backslash)).then_some(r"\N"));
             let (path, outline) = path_of(field_name(name, options), schema.as_ref());
+            column.is_free_text = outline.is_none_or(|outline| outline.is_free_text);
             let is_index =
                 schema.is_some() && outline.is_none() && is_index(&given[at], at, input.sample);
             if is_index || options.dropped.contains(name) {
+                // The column may still be the key.
+                column.cells = declared_type(name, None, None, options)?.unwrap_or(column.cells);
                 shape.planned.push(format!("{} (dropped)", display_name(name)));
                 shape.columns.push(column);
                 continue;
@@ -186,8 +200,11 @@ impl RowShape {
         rules: &CellRules,
     ) -> Result<Option<String>, String> {
         let Some(KeyColumn { at, typed }) = &self.key else { return Ok(None) };
-        if self.columns[*at].is_null(row) {
+        if row.cell(*at).is_empty() || self.columns[*at].is_null(row) {
             return Ok(None);
+        }
+        if let CellType::Declared(_) = self.columns[*at].cells {
+            self.columns[*at].write(&mut String::new(), row.number, row.cell(*at), rules)?;
         }
         let Some((kind, label)) = typed else { return Ok(Some(row.cell(*at).to_owned())) };
         let mut out = String::new();

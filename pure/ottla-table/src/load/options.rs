@@ -105,6 +105,8 @@ impl FromStr for ColumnType {
 pub enum CellQuoting {
     Double,
     None,
+    /// No quotes, but escapes such as `\n`, as PostgreSQL's COPY and jq's `@tsv` write them.
+    Backslash,
 }
 
 impl FromStr for CellQuoting {
@@ -114,7 +116,8 @@ impl FromStr for CellQuoting {
         match text {
             "double" => Ok(Self::Double),
             "none" => Ok(Self::None),
-            _ => Err("the quotes are double or none".to_owned()),
+            "backslash" => Ok(Self::Backslash),
+            _ => Err("the quotes are double, none or backslash".to_owned()),
         }
     }
 }

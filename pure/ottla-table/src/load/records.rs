@@ -2,13 +2,14 @@
 //!
 //! Such a file may have a column of "exact JSON", which holds the values that their own cells cannot show exactly.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ottla_schema::{EmptyField, SchemaFields, calendar, framing};
+use ottla_schema::{EmptyField, FieldKind, SchemaFields, calendar, framing};
 use serde_json::Value;
 
+use super::layout::SampleRow;
 use super::objects::{self, PATH_DEPTH_MAX};
 use super::options::{FileLayout, LoadOptions};
 use super::rows::CsvRow;
@@ -30,6 +31,10 @@ pub(super) struct RecordShape {
     keeps_partition: bool,
     keeps_timestamp: bool,
     sends_empty_as_null: bool,
+    /// The columns whose cells are text also without quotes, because of the schema or of a code such as 01067 among them.
+    text_columns: BTreeSet<usize>,
+    /// Whether a text has no quotes, which shows that another program has saved the file.
+    has_lost_quotes: bool,
 }
 
 /// A field, with the fields in it. Some records may have an object where others have a text.
@@ -59,6 +64,7 @@ impl RecordShape {
         given: &[String],
         options: &LoadOptions,
         schemas: LoadSchemas<'_>,
+        sample: &[SampleRow],
     ) -> Result<Option<RecordShape>, String> {
         let is_for_table = options.key_field.is_some()
             || !(options.types.is_empty()
@@ -85,6 +91,8 @@ impl RecordShape {
             keeps_partition: options.keeps_partition,
             keeps_timestamp: options.keeps_timestamp,
             sends_empty_as_null: options.sends_empty_as_null,
+            text_columns: BTreeSet::new(),
+            has_lost_quotes: false,
         };
         for (at, name) in shape.names.clone().iter().enumerate() {
             let path = path_of(&cell::unguarded(objects::field_name(name, options)));
@@ -108,6 +116,7 @@ impl RecordShape {
                 part.mark_nulls(&schema, &[]);
             }
         }
+        shape.find_text_columns(schemas, sample);
         // The columns for a record's position (topic, partition, offset and so on) are not sent as data. So if an ordinary table
         // were mistaken for an export, those columns would be lost.
         let is_position = |name: &String| PLACE.contains(&name.as_str()) || name == "topic";
@@ -116,6 +125,54 @@ impl RecordShape {
         let keeps_place = options.keeps_partition || options.keeps_timestamp;
         let is_export = has_place && has_content || has_fields && (keeps_place || !has_other);
         Ok((is_demanded || is_export).then_some(shape))
+    }
+
+    /// An export tells text from numbers by quotes, and a spreadsheet drops those.
+    fn find_text_columns(&mut self, schemas: LoadSchemas<'_>, sample: &[SampleRow]) {
+        for (part, schema) in self.parts.iter().zip([schemas.key, schemas.value]) {
+            let schema = schema.map(TargetSchema::fields);
+            let mut nodes = vec![(part, Vec::new())];
+            while let Some((node, path)) = nodes.pop() {
+                nodes.extend(
+                    node.members
+                        .iter()
+                        .map(|(name, member)| (member, [&path[..], &[name.as_str()]].concat())),
+                );
+                let Some(at) = node.column else { continue };
+                let bare = sample
+                    .iter()
+                    .filter(|row| {
+                        row.quoted.get(at) == Some(&false) && row.cells[at] != self.names[at]
+                    })
+                    .map(|row| &row.cells[at]);
+                let mut texts = bare.filter(|cell| {
+                    !cell.is_empty()
+                        && cells::boolean(cell).is_none()
+                        && !json::is_number(cell)
+                        && !cell::is_document(cell)
+                });
+                self.has_lost_quotes |= texts.clone().next().is_some();
+                let is_text = match &schema {
+                    Some(schema) => {
+                        schema.outline(&path).is_some_and(|field| field.kind == FieldKind::Text)
+                    }
+                    None => texts.any(|cell| {
+                        cell.contains(|letter: char| letter.is_ascii_digit()) && !cell.contains(',')
+                    }),
+                };
+                self.text_columns.extend(is_text.then_some(at));
+            }
+        }
+        // An intact export may have the number of an unknown symbol in the column of an enum.
+        if !self.has_lost_quotes && sample.iter().any(|row| row.quoted.contains(&true)) {
+            self.text_columns.clear();
+        }
+    }
+
+    pub(super) fn note(&self) -> Option<String> {
+        let text = "the texts of this export have lost their quotes, so digits may have changed between text and number; a schema keeps the types";
+        (self.has_lost_quotes && !self.has_schemas[1] && !self.is_of_console())
+            .then(|| text.to_owned())
     }
 
     /// `None` if no export has such a column.
@@ -265,6 +322,7 @@ impl RecordShape {
         let is_bare = !full.row.is_quoted(at);
         Some(match cells::boolean(written) {
             _ if is_bare && written.is_empty() => return None,
+            _ if is_bare && self.text_columns.contains(&at) => json::quoted(&text),
             Some(value) if is_bare => value.to_owned(),
             _ if is_bare && json::is_number(written) || cell::is_document(&text) => {
                 text.into_owned()

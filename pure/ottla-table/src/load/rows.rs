@@ -5,6 +5,8 @@ pub(super) struct CsvDialect {
     pub(super) delimiter: u8,
     /// If false, a quote is an ordinary character, as in the files of many databases.
     pub(super) has_quotes: bool,
+    /// Whether a backslash begins an escape.
+    pub(super) has_escapes: bool,
     /// Whether a space follows each delimiter, as people type it. Spaces around a cell are then no part of it.
     pub(super) has_padding: bool,
 }
@@ -109,7 +111,7 @@ impl CsvRows {
 
     /// Reads up to the end of the row, or else of the input.
     fn scan(&mut self, input: &str) -> Result<(), String> {
-        let CsvDialect { delimiter, has_quotes, has_padding } = self.dialect;
+        let CsvDialect { delimiter, has_quotes, has_padding, .. } = self.dialect;
         let bytes = input.as_bytes();
         let length = bytes.len();
         let mut at = self.read;
@@ -170,13 +172,60 @@ impl CsvRows {
             let start = self.cell_start();
             self.text.truncate(start + self.text[start..].trim_end_matches(' ').len());
         }
+        let start = self.cell_start();
+        if self.dialect.has_escapes
+            && self.text[start..].contains('\\')
+            && self.text[start..] != *r"\N"
+        {
+            let cell = self.text.split_off(start);
+            push_unescaped(&mut self.text, &cell);
+            // The text \N must not count as null.
+            self.is_quoted = true;
+        }
         self.ends.push((self.text.len(), self.is_quoted));
         self.is_quoted = false;
         self.place = CellState::Start;
     }
 }
 
+fn push_unescaped(out: &mut String, cell: &str) {
+    let mut letters = cell.chars().peekable();
+    while let Some(letter) = letters.next() {
+        let escaped =
+            if letter == '\\' { letters.peek().copied().and_then(escaped_letter) } else { None };
+        if escaped.is_some() {
+            letters.next();
+        }
+        out.push(escaped.unwrap_or(letter));
+    }
+}
+
+/// The meaning of a letter after a backslash.
+fn escaped_letter(letter: char) -> Option<char> {
+    Some(match letter {
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        'b' => '\x08',
+        'f' => '\x0c',
+        'v' => '\x0b',
+        '\\' => letter,
+        _ => return None,
+    })
+}
+
 impl<'a> CsvRow<'a> {
+    /// Whether a cell without quotes has a backslash that may begin an escape.
+    pub(super) fn may_have_escapes(&self) -> bool {
+        let has_escape = |cell: &str| {
+            cell.chars()
+                .zip(cell.chars().skip(1))
+                .any(|(first, next)| first == '\\' && escaped_letter(next).is_some())
+        };
+        self.raw.contains('\\')
+            && (0..self.len()).any(|at| !self.is_quoted(at) && has_escape(self.cell(at)))
+    }
+
     pub(super) fn len(&self) -> usize {
         self.ends.len()
     }

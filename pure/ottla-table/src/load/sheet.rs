@@ -34,6 +34,8 @@ struct OpenSheet {
     repeated_header: Option<u64>,
     /// The first row whose quotes may hide other rows.
     doubtful_quotes: Option<u64>,
+    /// The first row whose backslashes may be escapes.
+    doubtful_escapes: Option<u64>,
     /// The first row whose cells are all empty, and their number.
     empty_rows: Option<(u64, u64)>,
     last_number: u64,
@@ -123,6 +125,7 @@ impl CsvSheet {
             shape: None,
             repeated_header: None,
             doubtful_quotes: None,
+            doubtful_escapes: None,
             empty_rows: None,
             last_number: 0,
             last_bytes: 0,
@@ -187,9 +190,15 @@ impl CsvSheet {
         let quotes = sheet.doubtful_quotes.map(|row| {
             format!("row {row} has a quoted cell whose lines look like rows; {QUOTES_ADVICE}")
         });
-        let mut notes = Vec::from_iter([title, repeated, empty, quotes].into_iter().flatten());
-        if let Some(SheetShape::Table(shape)) = &sheet.shape {
-            notes.extend(shape.notes());
+        let escapes = sheet.doubtful_escapes.map(|row| {
+            format!("backslashes stay as they are, first in row {row}; --quotes backslash reads \\n, \\t and \\\\ as PostgreSQL's escapes")
+        });
+        let mut notes =
+            Vec::from_iter([title, repeated, empty, quotes, escapes].into_iter().flatten());
+        match &sheet.shape {
+            Some(SheetShape::Table(shape)) => notes.extend(shape.notes()),
+            Some(SheetShape::Export(shape)) => notes.extend(shape.note()),
+            None => {}
         }
         notes
     }
@@ -280,7 +289,7 @@ impl OpenSheet {
         let named = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         self.widths = (if options.allows_short_rows { 0 } else { named }, names.len());
         let mut sample = std::mem::take(&mut self.sample);
-        if let Some(shape) = RecordShape::new(names, options, schemas)? {
+        if let Some(shape) = RecordShape::new(names, options, schemas, &sample)? {
             return Ok(SheetShape::Export(Box::new(shape)));
         }
         let is_header = |row: &SampleRow| {
@@ -296,6 +305,13 @@ impl OpenSheet {
     fn check_quotes(&mut self, row: &CsvRow<'_>, options: &LoadOptions) -> Result<(), String> {
         let delimiter = self.layout.dialect.delimiter;
         let is_table = matches!(self.shape, Some(SheetShape::Table(_)));
+        if options.quoting.is_none()
+            && is_table
+            && self.doubtful_escapes.is_none()
+            && row.may_have_escapes()
+        {
+            self.doubtful_escapes = Some(row.number);
+        }
         if options.quoting.is_some() || !is_table || !row.may_hide_rows(delimiter, self.widths.1) {
             return Ok(());
         }

@@ -430,3 +430,60 @@ fn the_exports_of_other_programs_fit_a_schema() {
         assert!(row.contains(refusal), "{row}");
     }
 }
+
+#[test]
+fn the_files_of_databases_keep_their_empty_texts_and_escapes() {
+    let notes = |text: &str| {
+        let mut loader = TableLoader::new(csv());
+        [text.as_bytes(), b""].iter().for_each(|piece| loader.push(piece));
+        while loader.next_row(LoadSchemas::default()).is_some() {}
+        loader.notes().join("\n")
+    };
+    assert_eq!(
+        values(load("id,note\n1,\"\"\n2,\n", csv())),
+        [r#"{"id":1,"note":""}"#, r#"{"id":2,"note":null}"#]
+    );
+    assert!(notes("id,note\n1,\"\"\n2,\"tea\"\n").contains("count as having no value"));
+    let copy = "id\tnote\n1\t\"a\\nb\\\\n\n2\t\\N\n3\t\\\\N\n4\t\n";
+    assert!(notes(copy).contains("--quotes backslash"));
+    assert_eq!(
+        values(load(copy, LoadOptions { quoting: Some(CellQuoting::Backslash), ..csv() })),
+        [
+            r#"{"id":1,"note":"\"a\nb\\n"}"#,
+            r#"{"id":2,"note":null}"#,
+            r#"{"id":3,"note":"\\N"}"#,
+            r#"{"id":4,"note":""}"#
+        ]
+    );
+    let schema = r#"{"type":"record","name":"R","fields":[{"name":"a","type":["null","string"]},
+        {"name":"b","type":["null",{"type":"enum","name":"E","symbols":["X"]}]}]}"#;
+    let schema = ParsedSchema::parse(SchemaFormat::Avro, schema, &[]).unwrap();
+    let schemas = LoadSchemas { key: None, value: Some(TargetSchema(&schema, &[])) };
+    assert_eq!(
+        values(load_for(b"a,b\n\"\",X\nx,\"\"\n", &csv(), schemas)),
+        [r#"{"a":"","b":"X"}"#, r#"{"a":"x","b":null}"#]
+    );
+    let saved_export = "value.zip,value.n\n01067,1\n50667,2\n";
+    assert_eq!(
+        values(load(saved_export, csv())),
+        [r#"{"zip":"01067","n":1}"#, r#"{"zip":"50667","n":2}"#]
+    );
+    assert!(notes(saved_export).contains("lost their quotes"));
+}
+
+#[test]
+fn a_time_in_another_unit_is_rejected_in_any_input() {
+    for (unit, accepted) in [("millis", 3), ("micros", 6), ("nanos", 9)] {
+        let schema = format!(r#"{{"type":"long","logicalType":"timestamp-{unit}"}}"#);
+        let schema = ParsedSchema::parse(SchemaFormat::Avro, &schema, &[]).unwrap();
+        for zeros in [0, 3, 6, 9] {
+            let time = format!("1767225600{}", "0".repeat(zeros));
+            assert_eq!(
+                schema.from_json_in(JsonStyle::Plain, &[], &time).is_ok(),
+                zeros == accepted,
+                "{time} {unit}"
+            );
+            assert!(schema.from_json(&[], &time).is_ok());
+        }
+    }
+}

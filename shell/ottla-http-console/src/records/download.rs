@@ -20,6 +20,7 @@ use super::scan::{RecordScan, ScanStep};
 use super::stored::{KnownSchemas, StoredRecord};
 use super::{one, send};
 use crate::frame::{self, CSV};
+use crate::leaders::{LATEST, TopicLeaders};
 
 const PIECE_BYTES: usize = 32 << 10;
 const COLUMNS: &str =
@@ -69,10 +70,18 @@ pub(super) async fn list(call: HttpCall) -> HttpResult<HttpResponse> {
         "csv" => (FileFormat::Csv, CSV),
         _ => return Err(HttpError::new(400, "the format is json, jsonl or csv")),
     };
-    let name = format!("{}.{ending}", call.parameter("topic"));
     // Watch for a disconnect, because a search may write nothing for a long time and must still notice that the browser has left.
     call.peer.is_watched.store(true, Relaxed);
     let query = RecordQuery::in_log_order(Arc::new(call))?;
+    let mut name = query.call.parameter("topic").to_owned();
+    if let Some((partition, offset)) = first_open_transaction(&query).await? {
+        // A browser shows no header, but it shows the file's name.
+        name += ".cut-by-open-transaction";
+        query.call.warn(format!(
+            "an open transaction hides the records of partition {partition} from offset {offset} on"
+        ));
+    }
+    let name = format!("{name}.{ending}");
     let mut scan = query.scan(None).await?;
     check_complete(&scan)?;
     let table = match format {
@@ -85,6 +94,14 @@ pub(super) async fn list(call: HttpCall) -> HttpResult<HttpResponse> {
             .map_err(|error| io::Error::other(error.message))
     });
     Ok(frame::as_file(&name, response))
+}
+
+/// The partition and the offset of an open transaction that hides records from the download.
+async fn first_open_transaction(query: &RecordQuery) -> HttpResult<Option<(i32, i64)>> {
+    let (leaders, partitions) = query.leaders()?;
+    let written = TopicLeaders::of(&query.call, true)?.offsets(&partitions, LATEST).await;
+    let visible = leaders.offsets(&partitions, LATEST).await;
+    Ok(visible.into_iter().find(|(partition, end)| written.get(partition) > Some(end)))
 }
 
 /// Fails if the scan skipped a partition, because a downloaded file has no way to say that it lacks records.

@@ -23,11 +23,12 @@ pub enum AclCommand {
     #[command(alias = "ls")]
     List(FindAcls),
     /// Allow a user operations on resources.
+    #[command(visible_alias = "add", alias = "create")]
     Allow(AddAcls),
     /// Deny a user operations on resources, even if another ACL allows them.
     Deny(AddAcls),
     /// Delete the ACLs of a user, or those with exactly this name or prefix.
-    #[command(alias = "rm")]
+    #[command(aliases = ["rm", "remove"])]
     Delete {
         #[command(flatten)]
         acls: FindAcls,

@@ -59,7 +59,7 @@ pub struct Consume {
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
     until: Option<Position>,
     /// Stop after this many records.
-    #[arg(short, long, value_name = "N")]
+    #[arg(short, long, value_name = "N", alias = "max-messages")]
     num: Option<u64>,
     /// Format of a record, with the tokens of kcat and rpk: '%t/%p@%o %k=%v\n'.
     #[arg(short, long, value_name = "TEMPLATE", conflicts_with = "output", value_parser = Template::parse)]
@@ -146,10 +146,19 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let starts = find(flags.from).await?;
     let times = time_window(flags, now_ms);
     let until = if times.is_some() { Some(Position::End) } else { flags.until };
-    let ends = match until.or((flags.exit || query.needs_end()).then_some(Position::End)) {
-        Some(until) => Some(find(until).await?),
-        None => None,
-    };
+    let (ends, hidden_records) =
+        match until.or((flags.exit || query.needs_end()).then_some(Position::End)) {
+            Some(until) => {
+                // This comes first, so that records that arrive in between do not count as hidden.
+                let written =
+                    position::find(&admin, &partitions, until, Isolation::ReadUncommitted, now_ms)
+                        .await?;
+                let ends = find(until).await?;
+                let warning = hidden_records(&ends, &written);
+                (Some(ends), warning)
+            }
+            None => (None, None),
+        };
 
     let protocol = match flags.protocol {
         GroupProtocolFlag::Classic => GroupProtocol::Classic,
@@ -183,8 +192,29 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     };
     let exit = writing.run_passes(open, &mut signals).await;
     writing.query.print_notes();
+    if flags.query.last_by_key || flags.num.is_none_or(|limit| writing.written < limit) {
+        hidden_records.inspect(|text| output::eprint_line(text));
+    }
     writing.key_order.and_then(|keys| keys.warning()).inspect(|text| output::eprint_line(text));
     exit
+}
+
+/// A warning if open transactions end the output before records that were written earlier.
+fn hidden_records(
+    ends: &BTreeMap<TopicPartition, i64>,
+    written: &BTreeMap<TopicPartition, i64>,
+) -> Option<String> {
+    let hidden = ends
+        .iter()
+        .filter_map(|(partition, end)| Some((partition, end, written.get(partition)? - end)));
+    let mut hidden = hidden.filter(|(.., count)| *count > 0);
+    let total: i64 = hidden.clone().map(|(.., count)| count).sum();
+    let (partition, end, _) = hidden.next()?;
+    let others = if hidden.next().is_some() { ", and in other partitions too" } else { "" };
+    Some(format!(
+        "warning: an open transaction ends the output at offset {end} of {partition}{others}, so it lacks up to {total} of the records; \
+         `ottla txn list` shows the transactions"
+    ))
 }
 
 /// Returns the range of timestamps between `--from` and `--until`, if `--until` is a time.

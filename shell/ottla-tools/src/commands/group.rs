@@ -26,6 +26,7 @@ pub enum GroupCommand {
     /// Show the members, offsets, lag and last rebalances of groups.
     Describe(DescribeGroup),
     /// Move a group's committed offsets; the group must have no members.
+    #[command(visible_alias = "reset", alias = "reset-offsets")]
     Seek(Seek),
     /// Delete groups with their offsets; they must have no members.
     #[command(alias = "rm")]

@@ -40,22 +40,34 @@ pub struct Produce {
     /// File to read. By default standard input.
     file: Option<PathBuf>,
     /// Key of every record.
-    #[arg(short, long)]
+    #[arg(short, long, help_heading = "Records")]
     key: Option<String>,
     /// Text between key and value in each line, such as : or \t. Empty lines are skipped.
-    #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "key")]
+    #[arg(
+        short = 'K',
+        long,
+        value_name = "TEXT",
+        conflicts_with = "key",
+        help_heading = "Records"
+    )]
     key_separator: Option<String>,
     /// A header of every record; repeat the flag for more.
-    #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = key_value)]
+    #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = key_value, help_heading = "Records")]
     headers: Vec<(String, String)>,
     /// Partition of every record. By default, the key decides, or any partition is used.
-    #[arg(short, long)]
+    #[arg(short, long, help_heading = "Records")]
     partition: Option<i32>,
     /// The hash that chooses the partition of a key. It must be that of the topic's other producers.
-    #[arg(long, value_enum, default_value_t, conflicts_with = "partition")]
+    #[arg(
+        long,
+        value_enum,
+        default_value_t,
+        conflicts_with = "partition",
+        help_heading = "Records"
+    )]
     partitioner: KeyHash,
     /// Compression of batches: none, gzip, snappy, lz4, zstd.
-    #[arg(short = 'z', long, default_value = "none", value_parser = compression)]
+    #[arg(short = 'z', long, default_value = "none", value_parser = compression, help_heading = "Delivery")]
     compression: Compression,
     /// Format of the input. By default text, or csv or json if the name of the file ends in .csv, .tsv or .json.
     #[arg(short = 'i', long = "input", value_name = "INPUT", value_enum)]
@@ -63,29 +75,29 @@ pub struct Produce {
     #[arg(skip)]
     input: Input,
     /// With jsonl or the CSV of an export: use each record's partition.
-    #[arg(long)]
+    #[arg(long, help_heading = "Records")]
     keep_partition: bool,
     /// With jsonl or the CSV of an export: use each record's timestamp.
-    #[arg(long)]
+    #[arg(long, help_heading = "Records")]
     keep_timestamp: bool,
     /// Send a null value for each empty value (a tombstone, if there is a key).
-    #[arg(short = 'Z', long)]
+    #[arg(short = 'Z', long, help_heading = "Records")]
     null: bool,
     /// Replicas that must acknowledge a record: 0, 1 or all.
-    #[arg(short, long, default_value = "all", value_parser = acks)]
+    #[arg(short, long, default_value = "all", value_parser = acks, help_heading = "Delivery")]
     acks: Acks,
     /// Send all input as one transaction of this transactional id: consumers see either all records or none. An earlier
     /// command with the same id is fenced.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", help_heading = "Delivery")]
     transactional_id: Option<String>,
     /// Commit after this many records, or after a time such as 500ms or 10s, and go on with the next transaction.
-    #[arg(long, value_name = "N|TIME", requires = "transactional_id", value_parser = CommitEvery::parse)]
+    #[arg(long, value_name = "N|TIME", requires = "transactional_id", value_parser = CommitEvery::parse, help_heading = "Delivery")]
     commit_every: Option<CommitEvery>,
     /// The cluster aborts a transaction that takes longer.
-    #[arg(long, value_name = "SECONDS", requires = "transactional_id", default_value = "60", value_parser = crate::units::seconds)]
+    #[arg(long, value_name = "SECONDS", requires = "transactional_id", default_value = "60", value_parser = crate::units::seconds, help_heading = "Delivery")]
     transaction_timeout: Duration,
     /// How long a batch waits for more records.
-    #[arg(long, value_name = "MS", default_value = "5", value_parser = crate::units::millis)]
+    #[arg(long, value_name = "MS", default_value = "5", value_parser = crate::units::millis, help_heading = "Delivery")]
     linger: Duration,
     /// Print the partition and offset of each record.
     #[arg(short, long)]
@@ -93,11 +105,11 @@ pub struct Produce {
     /// Print the first records and check the rest of the input, but send nothing.
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Tables")]
     table: Box<TableFlags>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Schemas")]
     encoding: EncodingFlags,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Connection")]
     connection: ClusterFlags,
 }
 

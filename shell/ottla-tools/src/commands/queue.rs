@@ -48,6 +48,7 @@ pub enum QueueCommand {
     /// Send a share group's dead letters back to their topics. The next run sends only new ones.
     Redrive(redrive::RedriveFlags),
     /// Move a share group's start: later records run again, and earlier ones are skipped. Stop its workers first.
+    #[command(aliases = ["seek", "reset-offsets"])]
     Reset(reset::ResetFlags),
 }
 

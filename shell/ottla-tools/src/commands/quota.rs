@@ -15,7 +15,7 @@ use crate::{output, units};
 #[derive(Debug, Subcommand)]
 pub enum QuotaCommand {
     /// List the quotas.
-    #[command(alias = "ls")]
+    #[command(aliases = ["ls", "describe"])]
     List {
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,

@@ -20,6 +20,7 @@ pub enum UserCommand {
     #[command(alias = "ls")]
     List(ListUsers),
     /// Create a user, or give one another password. The password is the first line of standard input.
+    #[command(aliases = ["add", "create"])]
     Set(ChangeUser),
     /// Delete a user. Open connections stay open.
     #[command(alias = "rm")]

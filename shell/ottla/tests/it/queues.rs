@@ -153,7 +153,7 @@ fn a_redrive_changes_no_key_of_a_compacted_topic() {
         ottla queue redrive state-workers 2>&1
         ottla consume state --from 5 --exit -o jsonl | grep -o '"key":"[a-z]*"'"#,
         r#"dead letters sent back: 1
-note: 2 dead letters are not sent, because their keys have newer values or are erased
+note: 2 dead letters are not sent, because their keys have newer values, are erased or have expired
 "key":"cid"
 "#,
     );

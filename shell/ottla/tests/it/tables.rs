@@ -224,3 +224,40 @@ fn a_table_is_not_sent_while_its_registry_is_away() {
     assert!(code != 0 && err.contains("nothing was sent"), "{err}");
     assert_eq!(out(&session, &format!("{load} --no-schema && ottla consume t --count")), "1\n");
 }
+
+#[test]
+fn a_file_that_is_not_text_is_sent_only_on_request() {
+    let session = session();
+    out(&session, "seq 100 | gzip > t.csv.gz; printf 'a\\0b\\n' > t.bin");
+    for (input, cause) in [
+        ("t.csv.gz", "gzip"),
+        ("< t.csv.gz", "gzip"),
+        ("-i jsonl t.csv.gz", "gzip"),
+        ("t.bin", "zero byte"),
+    ] {
+        let (code, _, err) = run(&session, &format!("ottla produce t {input}"));
+        assert!(code == 2 && err.contains(cause), "{input}: {err}");
+    }
+    assert_eq!(
+        out(
+            &session,
+            "ottla produce t -i text t.bin; ottla produce t < t.bin; ottla consume t --count"
+        ),
+        "2\n"
+    );
+}
+
+#[test]
+fn the_words_of_kafkas_scripts_work() {
+    let session = session();
+    out(
+        &session,
+        "set -e; seq 3 > lines; ottla topic create --topic t -p 1; ottla produce lines --topic=t",
+    );
+    out(&session, "ottla group reset --group g --topic t --to 1");
+    assert_eq!(
+        out(&session, "ottla consume --topic t --group g --from-beginning --max-messages 1"),
+        "2\n"
+    );
+    assert_eq!(run(&session, "ottla group delete --topic g").0, 2);
+}

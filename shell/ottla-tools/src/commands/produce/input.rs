@@ -19,6 +19,7 @@ use super::encoding::RecordEncoder;
 use super::progress::ProgressLine;
 use super::source::InputSource;
 use super::{Input, KeyHash, Produce};
+use crate::commands::position::USUAL_MS;
 use crate::commands::record_json::{self, KeptFields};
 use crate::commands::text_input::TextInput;
 use crate::commands::{CommandResult, Failure};
@@ -42,6 +43,9 @@ pub(super) struct InputRecords<'a> {
     /// If a pipe has not delivered enough rows by this time, the loader plans the table with the rows that it has.
     stop_sampling_at: Option<MonoTime>,
     has_warned_of_unused: bool,
+    has_warned_of_time: bool,
+    /// The first bytes of the input, while they may still be the signature of a file that is not text.
+    signature: Option<Vec<u8>>,
     text: TextInput,
     /// The loader for CSV and JSON input. If it is set, `text` is unused, and `number` counts rows instead of lines.
     table: Option<TableLoader>,
@@ -99,6 +103,8 @@ impl<'a> InputRecords<'a> {
             env,
             topic,
             flags,
+            has_warned_of_time: false,
+            signature: (flags.named_input != Some(Input::Text)).then(Vec::new),
             text: TextInput::new(),
             separator: flags.key_separator.as_deref().map(separator).unwrap_or_default(),
             number: 0,
@@ -145,6 +151,9 @@ impl<'a> InputRecords<'a> {
             }
             return Ok(true);
         }
+        self.check_signature(&some).map_err(|problem| {
+            Failure::Input(format!("{problem}; -i text sends its lines as they are"))
+        })?;
         let number = self.number;
         let lines = self.text.take(some);
         let lines =
@@ -162,6 +171,23 @@ impl<'a> InputRecords<'a> {
             self.flags.encoding.warn_of_schema(&client, &self.flags.connection, self.topic).await;
         }
         Ok(true)
+    }
+
+    /// Cutting a workbook or an archive at its line feeds would put garbage into the topic.
+    fn check_signature(&mut self, piece: &[u8]) -> Result<(), String> {
+        let Some(mut first) = self.signature.take() else { return Ok(()) };
+        first.extend_from_slice(piece);
+        let is_decided = ottla_table::text::check_signature(&first)?;
+        // A script may pipe binary values on purpose.
+        let is_named_file = self.flags.file.is_some() && self.source.bytes.is_some();
+        if is_named_file
+            && first.contains(&0)
+            && !matches!(first[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
+        {
+            return Err("the input has a zero byte, so it is not text".to_owned());
+        }
+        self.signature = (!is_decided).then_some(first);
+        Ok(())
     }
 
     /// Takes the record of the next line that was read.
@@ -334,6 +360,17 @@ impl<'a> InputRecords<'a> {
         record.value.take_if(|value| flags.null && value.is_empty());
         if let Some(key) = &flags.key {
             record.key = Some(Bytes::copy_from_slice(key.as_bytes()));
+        }
+        if let Some(ms) = record.timestamp
+            && ms >= USUAL_MS.start / 1000
+            && !USUAL_MS.contains(&ms)
+            && !std::mem::replace(&mut self.has_warned_of_time, true)
+        {
+            output::eprint_line(&format!(
+                "warning: {} {}: the timestamp {ms} does not seem to count milliseconds, so retention may delete the record at once, or never",
+                flags.input.unit(),
+                self.number
+            ));
         }
         record.partition = flags.partition.or(record.partition);
         for (key, value) in &flags.headers {

@@ -43,7 +43,7 @@ pub(super) struct TableFlags {
     /// With csv: a cell that counts as empty, in all columns or in one; repeat the flag for more.
     #[arg(long, value_name = "[COLUMN=]WORD", allow_hyphen_values = true)]
     null_word: Vec<String>,
-    /// With csv: double, or none if a quote is a sign like any other.
+    /// With csv: double, none if a quote is a sign like any other, or backslash for the escapes of PostgreSQL's COPY.
     #[arg(long, value_name = "KIND")]
     quotes: Option<CellQuoting>,
     /// With csv: table makes a field of each column, and export restores the records of `consume -o csv`. By default

@@ -94,7 +94,7 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
     output::print(&format!("dead letters {verb} back: {}\n", redrive.sent));
     if redrive.superseded > 0 {
         output::eprint_line(&format!(
-            "note: {} dead letters are not sent, because their keys have newer values or are erased",
+            "note: {} dead letters are not sent, because their keys have newer values, are erased or have expired",
             redrive.superseded
         ));
     }
