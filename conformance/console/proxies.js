@@ -1,21 +1,16 @@
 // The console, the registry and the REST proxy behind nginx, with the examples of the guide as they stand there.
 // Chromium reaches nginx by a name and without TLS, so it sends no `Sec-Fetch-Site`.
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
-import { readFileSync, readdirSync, writeFileSync } from 'node:fs'
+import { readFileSync, readdirSync } from 'node:fs'
 import { request } from 'node:http'
-import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { freePort } from '../../examples/frame/cluster.js'
 import { startBrowser } from './browser.js'
 import { Cluster, PATIENCE_MS, until } from './cluster.js'
+import { BARE, KEEPING, STRIPPING, startNginx } from './nginx.js'
 import { follow, press, shows } from './rig.js'
 
 /** @typedef {import('playwright-core').Page} Page */
 
-const guide = readFileSync(new URL('../../docs/guide/proxy.md', import.meta.url), 'utf8')
-const [BARE, KEEPING, STRIPPING, ...further] = [...guide.matchAll(/^```nginx\n(.*?)^```/gms)].map(match => match[1])
-assert.deepEqual(further, [])
 /** A value that looks like one of the console's links. */
 const LINK_TEXT = '<a href="/console/topics"> href="/console/x"'
 
@@ -34,19 +29,6 @@ after(async () => {
   await browser.close()
   for (const cluster of [plain, prefixed]) cluster.stop()
 })
-
-/** Starts nginx before a node. @param {Cluster} cluster @param {string} locations @returns {Promise<number>} Its port. */
-async function startNginx(cluster, locations) {
-  const port = await freePort()
-  const file = join(cluster.dir, `nginx-${port}.conf`)
-  const folders = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(name => `${name}_temp_path ${file}.${name};`)
-  const server = `server { listen 127.0.0.1:${port}; ${locations.replaceAll('9404', cluster.nodes[0].http)} }`
-  const main = `daemon off; master_process off; pid ${file}.pid; events {}`
-  writeFileSync(file, `${main} http { access_log off; log_not_found off; ${folders.join(' ')} ${server} }`)
-  cluster.own(spawn('nginx', ['-e', 'stderr', '-p', cluster.dir, '-c', file], { stdio: 'inherit' }))
-  await until('nginx answers', () => fetch(`http://127.0.0.1:${port}/healthz`).catch(() => false))
-  return port
-}
 
 /** @param {import('node:test').TestContext} t @returns {Promise<{ page: Page, faults: string[] }>} */
 async function openPage(t) {

@@ -16,6 +16,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote
 
 from confluent_kafka import Producer
 
@@ -86,7 +87,10 @@ def markers_and_open_transactions_hide_nothing(scene: Scene) -> None:
     status, refusal = scene.web.get(f"/topics/{scene.topic}/keys/a")
     assert status == 503 and "a transaction is open at offset 4" in refusal["message"], refusal
     assert scene.answer("a?stale=true", scene.webs[2]) == 1
-    slow.abort_transaction(LIMIT_SECONDS)
+    with scene.stream().until("waiting") as stream:
+        assert stream.table == {"a": 1} and "ready" not in stream.names
+        slow.abort_transaction(LIMIT_SECONDS)
+        assert stream.until("ready").table == {"a": 4}
     assert (scene.answer("a"), scene.answer("b")) == (4, 404)
 
 
@@ -152,8 +156,9 @@ def every_listed_key_has_its_url(scene: Scene) -> None:
     scene.create()
     keys = [b"", b".", b"..", b"a/b", b"a b+c%20?#", "Köln".encode(), b"\0\0\0\0\1\2", b"\xff\xfe", b'"json"', b"x" * 3000]
     scene.write({key: number for number, key in enumerate(keys)})
+    now_ms = int(time.time() * 1000)
     for partition in (0, 1):
-        scene.write({"twice": f"in {partition}"}, partition=partition)
+        scene.write({"twice": f"in {partition}"}, partition=partition, timestamp=now_ms)
     assert scene.answer("twice") == 409 and scene.answer("twice?partition=1") == "in 1"
     records = scene.web.records(scene.topic, "limit=1&format=binary")
     assert [base64.b64decode(record["key"]) for record in records] == sorted([*keys, b"twice", b"twice"])
@@ -161,7 +166,59 @@ def every_listed_key_has_its_url(scene: Scene) -> None:
         status, found = scene.web.get(record["url"])
         assert status == 200 and (found["partition"], found["offset"]) == (record["partition"], record["offset"]), record
         assert scene.web.get(record["url"], {"if-none-match": scene.web.tag}) == (304, None)
-    assert "in quotes" in scene.web.get(f"/topics/{scene.topic}/keys/json")[1]["message"]
+    assert scene.answer("json") == keys.index(b'"json"')
+
+
+def the_newest_record_wins_across_partitions(scene: Scene) -> None:
+    scene.create("-p 2 -c cleanup.policy=compact")
+    now_ms = int(time.time() * 1000)
+    # The load reads the old values last, and has by then forgotten many of their tombstones.
+    keys = [f"k{number}" for number in range(6000)]
+    for _ in range(8):
+        scene.write({"pad": "x" * 200_000}, partition=0)
+    scene.write({"pad": 0} | dict.fromkeys([*keys, "kept"], "old"), partition=0, timestamp=now_ms - 1)
+    scene.write(dict.fromkeys(keys) | {"kept": "new"}, partition=1, timestamp=now_ms)
+    assert [scene.answer(key) for key in ("k0", "kept", "k0?partition=0")] == [404, "new", "old"]
+    with scene.stream().until("ready") as stream:
+        assert stream.table == scene.web.table(scene.topic) == {"kept": "new", "pad": 0}
+    assert sorted(scene.run(f"consume {scene.topic} --last-by-key").split()) == ['"new"', "0"]
+
+
+def a_key_is_found_by_the_text_that_is_shown(scene: Scene) -> None:
+    scene.create()
+    registry = f"--registry http://{scene.nodes[0].settings['ottla.http.listen']}"
+    for part, schema in ("key", '{"type":"record","name":"Key","fields":[{"name":"id","type":"int"}]}'), ("value", '"int"'):
+        (file := scene.nodes[0].folder / f"{part}.avsc").write_text(schema)
+        scene.run(f"schema add {scene.topic}-{part} {file} {registry}")
+    scene.run(f"produce {scene.topic} --key-schema --schema -K = {registry}", '{"id":1}=1\n{"id":10000}=2\n{"id":2}=3\n')
+    # This long would be a valid record of the values' schema.
+    number = scene.web.get(f"/subjects/{scene.topic}-value/versions/1")[1]["id"] << 24 | 0x818101
+    scene.write({number.to_bytes(8, "big"): 4})
+    assert scene.answer(str(number)) == 4
+    shown = {record["key_text"]: record["value"] for record in scene.web.records(scene.topic)}
+    assert shown == {'{"id":1}': 1, '{"id":10000}': 2, '{"id":2}': 3, str(number): 4}
+    for text, value in shown.items():
+        assert scene.answer(quote(text)) == value
+        with scene.stream(f"format=binary&key={quote(text)}").until("reset") as stream:
+            assert (stream.next()[1]["key_text"], stream.next()[0]) == (text, "ready")
+    assert [record["value"] for record in scene.web.records(scene.topic, "limit=1&prefix=" + quote('{"id":1'))] == [2, 1]
+
+
+def an_int_is_a_number_even_if_its_bytes_are_letters(scene: Scene) -> None:
+    scene.create("-p 1 -c cleanup.policy=compact")
+    scene.write({b"1234": "letters"})
+    assert scene.answer("1234") == "letters"
+    scene.write({(1234).to_bytes(4, "big"): "small"})
+    assert [scene.answer(key) for key in ("1234", "825373492")] == ["small", "letters"]
+
+
+def a_filter_sends_nothing_about_other_keys(scene: Scene) -> None:
+    scene.create("-p 1 -c cleanup.policy=compact")
+    scene.write({"own": 7, "other": 1, "deleted": 1})
+    assert scene.answer("own") == 7
+    with scene.stream("where=value%3E5").until("ready") as stream:
+        scene.write({"other": 2, "deleted": None, "own": 3})
+        assert stream.until({}).names == ["reset", "message", "ready", "gone"]
 
 
 def one_stream_has_several_topics_and_resumes(scene: Scene) -> None:
@@ -182,6 +239,8 @@ def one_stream_has_several_topics_and_resumes(scene: Scene) -> None:
     with Stream(scene.nodes[0], f"/events?topics={scene.topic},{logs[0]}&from=state").until("ready") as stream:
         scene.write({"news": 2}, logs[0])
         stream.until({"state": 1, "news": 2})
+        scene.run(f"config set cleanup.policy=compact --topic {logs[0]}")
+        assert "uncompacted" in stream.until("failure").names
 
 
 def a_topic_that_is_created_again_starts_empty(scene: Scene) -> None:
@@ -211,6 +270,16 @@ def a_topic_that_does_not_fit_is_refused(scene: Scene) -> None:
             assert stream.next()[1]["key"] == str(number), "the view that works has ended, or its key is a number"
         assert refusal.result() == 507
     assert "ottla.http.keys.bytes" in scene.web.get(f"/topics/{scene.topic}/keys")[1]["message"]
+
+
+def an_unused_view_gives_way_at_once(scene: Scene) -> None:
+    topics = [f"{scene.topic}-{name}" for name in "ab"]
+    for topic in topics:
+        scene.create(topic=topic)
+        scene.write({f"k{number}": "x" * 100_000 for number in range(90)} | {"name": topic}, topic)
+    for topic in topics * 2:
+        scene.topic = topic
+        assert scene.answer("name") == scene.topic
 
 
 def a_default_quota_does_not_hold_a_view_back(scene: Scene) -> None:
@@ -270,12 +339,17 @@ TOGETHER: list[Callable[[Scene], None]] = [
     a_list_has_each_key_once_while_all_change,
     the_fold_of_a_stream_equals_the_list,
     every_listed_key_has_its_url,
+    the_newest_record_wins_across_partitions,
+    a_key_is_found_by_the_text_that_is_shown,
+    an_int_is_a_number_even_if_its_bytes_are_letters,
+    a_filter_sends_nothing_about_other_keys,
     one_stream_has_several_topics_and_resumes,
     a_topic_that_is_created_again_starts_empty,
 ]
 # These use all memory for views, set a quota, or stop nodes.
 ALONE = [
     a_topic_that_does_not_fit_is_refused,
+    an_unused_view_gives_way_at_once,
     a_default_quota_does_not_hold_a_view_back,
     a_restarted_node_gives_no_old_value,
     a_missing_leader_is_no_missing_key_and_a_truncation_resets,

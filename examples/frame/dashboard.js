@@ -17,7 +17,7 @@ import { deadLetterTopic, loadSchemas } from './topics.js'
 /** @typedef {import('node:http').IncomingMessage} Request */
 /** @typedef {import('node:http').ServerResponse} Response */
 /** @typedef {{ topic: import('./topics.js').Topic<any>, fold: (value: any) => void }} Source */
-/** @typedef {{ perSecond: number, behindMs: number, deadLetters: number, lastError: string }} Health */
+/** @typedef {{ perSecond: number, behindMs: number, deadLetters: number, lastError: string, status: string, problem: string }} Health */
 
 const BODY_BYTES = 16 << 10
 const LIBRARIES = { preact: 'preact', 'preact/hooks': 'preact/hooks', htm: 'htm', uplot: 'uplot/dist/uPlot.esm.js' }
@@ -82,7 +82,7 @@ function readSources(app, sources, states, lingerMs) {
     traffic.add(Date.now(), 'records')
     traffic.add(Date.now(), 'ageMs', Date.now() - timestamp)
   }
-  if (states.length > 0) followState(states, count)
+  const state = states.length > 0 ? followState(states, count) : { status: 'live', problem: '' }
   const reader = follow({ kafka: client(), topics, lingerMs }, async (topic, message) => {
     count(Number(message.timestamp))
     const source = byName.get(topic)
@@ -104,7 +104,14 @@ function readSources(app, sources, states, lingerMs) {
       .columns(['records', 'ageMs'])
       .slice(1)
       .map(column => column.slice(-3).reduce((a, b) => a + b))
-    return { perSecond: Math.round(records / 3), behindMs: Math.round(ageMs / (records || 1)), deadLetters, lastError }
+    return {
+      perSecond: Math.round(records / 3),
+      behindMs: Math.round(ageMs / (records || 1)),
+      deadLetters,
+      lastError,
+      status: state.status,
+      problem: state.problem,
+    }
   }
 }
 

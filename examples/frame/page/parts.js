@@ -69,6 +69,7 @@ export const submitted = handle => (/** @type {SubmitEvent} */ event) => {
 export function Page({ title, about, live: { view, connected }, body }) {
   /** @type {import('../dashboard.js').Health | undefined} */
   const health = view?.health
+  const status = connected ? health?.status : 'connecting'
   return html`
     <header>
       <h1><span>Ottla</span> ${title}</h1>
@@ -81,7 +82,7 @@ export function Page({ title, about, live: { view, connected }, body }) {
           >
           <span title=${health.lastError}><b>${count(health.deadLetters)}</b> dead letters</span>`
       }
-      <span class="tag ${connected ? 'green' : 'red'}">${connected ? 'live' : 'connecting'}</span>
+      <span class="tag ${status === 'live' ? 'green' : 'red'}" title=${health?.problem}>${status}</span>
     </header>
     <main>${view && body(view)}</main>
   `

@@ -214,6 +214,10 @@ impl DisplayPayload {
                 b'-' | b'0'..=b'9' | b't' | b'f' | b'n' => "n",
                 _ => {
                     self.write_text(out, token)?;
+                    // JSON without spaces would otherwise wrap inside a word.
+                    if self.is_line && matches!(token, "," | ":") {
+                        out.write_str("<wbr>")?;
+                    }
                     continue;
                 }
             };

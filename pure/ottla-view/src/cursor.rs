@@ -7,7 +7,9 @@
 //! first state comes in a scan in key order, and a reader that keeps lagging makes further scans. Each scan ends, and sends each
 //! key once.
 
-use crate::entry::{Entry, EntryState};
+use crate::entry::EntryState;
+use crate::newest::KeyState;
+use crate::selection::{KeyPosition, KeySelection};
 use crate::view::KeyView;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,8 +30,7 @@ pub struct ChangeCursor {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct KeyScan {
     through: u64,
-    /// The key and the partition of the last entry that the scan has passed.
-    after: Option<(Vec<u8>, i32)>,
+    position: KeyPosition,
 }
 
 /// The view has forgotten a deletion that the reader needs. The reader must drop its keys, and begin with a new cursor.
@@ -43,23 +44,23 @@ impl ChangeCursor {
             began_at,
             values_through: 0,
             deletions_through: began_at,
-            scan: Some(KeyScan { through: began_at, after: None }),
+            scan: Some(KeyScan { through: began_at, position: KeyPosition::default() }),
             has_scanned: false,
             taken_while_lagging: 0,
         }
     }
 
-    /// Whether the reader has got every key that the view had at its beginning, unless that was deleted since.
-    pub fn has_first_state(&self) -> bool {
-        self.has_scanned
+    /// Whether the reader has its first state, and all changes up to this one.
+    pub fn has_reached(&self, change: u64) -> bool {
+        self.has_scanned && self.values_through >= change
     }
 
-    /// Whether the reader may have got an earlier value of the key that this change concerns.
-    pub fn may_know_key_of(&self, change: u64) -> bool {
-        change > self.began_at
+    /// The number of the view's last change when the reader began. After a later change, it may have an earlier value of that key.
+    pub fn began_at(&self) -> u64 {
+        self.began_at
     }
 
-    /// Hands the next changes to `take`, until it returns false or the call has done a bounded amount of work. Returns whether the
+    /// Hands the next changed keys to `take`, until it returns false or the call has done a bounded amount of work. Returns whether the
     /// reader has the current state.
     ///
     /// # Errors
@@ -67,7 +68,8 @@ impl ChangeCursor {
     pub fn read(
         &mut self,
         view: &KeyView,
-        mut take: impl FnMut(&Entry) -> bool,
+        selection: &KeySelection,
+        mut take: impl FnMut(&KeyState<'_>) -> bool,
     ) -> Result<bool, CursorExpired> {
         if view.forgotten_through > self.deletions_through {
             return Err(CursorExpired);
@@ -75,15 +77,16 @@ impl ChangeCursor {
         // A scan visits all keys, so it is expensive. It begins only after the lagging reader has taken so many entries that the
         // scan costs a small multiple of sending those.
         if self.scan.is_none() && self.taken_while_lagging > (view.len() / 64).max(LAG_MIN) {
-            self.scan = Some(KeyScan { through: view.last_change(), after: None });
+            self.scan =
+                Some(KeyScan { through: view.last_change(), position: KeyPosition::default() });
         }
         match self.scan.take() {
-            None => self.read_changelog(view, None, &mut take),
+            None => self.read_changelog(view, selection, None, &mut take),
             Some(scan) if self.deletions_through < scan.through => {
-                self.read_changelog(view, Some(scan.through), &mut take);
+                self.read_changelog(view, selection, Some(scan.through), &mut take);
                 self.scan = Some(scan);
             }
-            Some(scan) => self.continue_scan(view, scan, &mut take),
+            Some(scan) => self.continue_scan(view, selection, scan, &mut take),
         }
         let is_current = self.scan.is_none() && self.values_through == view.last_change();
         if is_current {
@@ -96,8 +99,9 @@ impl ChangeCursor {
     fn read_changelog(
         &mut self,
         view: &KeyView,
+        selection: &KeySelection,
         scan_end: Option<u64>,
-        take: &mut impl FnMut(&Entry) -> bool,
+        take: &mut impl FnMut(&KeyState<'_>) -> bool,
     ) {
         let end = scan_end.unwrap_or(view.last_change());
         let positions =
@@ -107,11 +111,14 @@ impl ChangeCursor {
             let entry = &view.log[position];
             let is_wanted = match entry.state {
                 EntryState::Current => scan_end.is_none(),
-                EntryState::Deletion => true,
+                EntryState::Tombstone | EntryState::Expired => true,
                 EntryState::Obsolete => false,
             };
             self.taken_while_lagging += usize::from(is_wanted);
-            if is_wanted && !take(entry) || visited == VISITED_MAX {
+            let is_selected = is_wanted
+                && selection.has_partition(entry.partition)
+                && selection.has_key_of(entry);
+            if is_selected && !take(&view.state_of(entry, selection)) || visited == VISITED_MAX {
                 reached = entry.change;
                 break;
             }
@@ -125,17 +132,21 @@ impl ChangeCursor {
     fn continue_scan(
         &mut self,
         view: &KeyView,
-        scan: KeyScan,
-        take: &mut impl FnMut(&Entry) -> bool,
+        selection: &KeySelection,
+        mut scan: KeyScan,
+        take: &mut impl FnMut(&KeyState<'_>) -> bool,
     ) {
-        let first = match &scan.after {
-            Some((key, partition)) => (&key[..], partition + 1),
-            None => (&[][..], i32::MIN),
-        };
-        for (visited, entry) in view.index.entries_from(&view.log, first).enumerate() {
-            if entry.change > self.values_through && !take(entry) || visited == VISITED_MAX {
-                let after = Some((entry.key().to_vec(), entry.partition));
-                self.scan = Some(KeyScan { through: scan.through, after });
+        let start = scan.position.clone();
+        for (visited, entry) in view.list(selection, &start).enumerate() {
+            scan.position.pass(selection, entry);
+            let state = view.state_of(entry, selection);
+            // A key in several partitions can lose its value without a deletion, through a record with an older timestamp.
+            let is_needed = state.values_at(entry).next().is_some()
+                || self.has_scanned && state.entries.len() > 1;
+            if is_needed && state.last_change() > self.values_through && !take(&state)
+                || visited == VISITED_MAX
+            {
+                self.scan = Some(scan);
                 return;
             }
         }

@@ -9,6 +9,10 @@ pub struct NewRecord<'a> {
     pub offset: i64,
     pub timestamp: i64,
     pub key: &'a [u8],
+    /// The text form of the key, if it differs from the key's bytes.
+    pub key_text: Option<&'a str>,
+    /// Whether all such keys with this text form are one key. Each version of a topic's key schema gives a key other bytes.
+    pub is_identified_by_text: bool,
     /// `None` is a tombstone.
     pub value: Option<&'a [u8]>,
     pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
@@ -24,30 +28,47 @@ pub struct Entry {
     pub offset: i64,
     pub timestamp: i64,
     pub(crate) state: EntryState,
+    text_role: TextRole,
+    /// The length of the key's text form.
+    text_bytes: u16,
     key_bytes: u32,
     value_bytes: u32,
-    /// The key, the value, and then the headers. Each header name and header value is prefixed with its length.
+    /// The key, the value, the key's text form, and then the headers. Each header name and header value is prefixed with its length.
     bytes: Box<[u8]>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EntryState {
     Current,
-    Deletion,
+    Tombstone,
+    /// Retention has removed the record. Unlike a tombstone, that does not delete the key in other partitions.
+    Expired,
     /// The entry was replaced or removed. Its bytes are freed, and it only keeps its position in the view's list of changes.
     Obsolete,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum TextRole {
+    Absent,
+    Alias,
+    Identity,
 }
 
 impl Entry {
     pub(crate) fn new(change: u64, record: &NewRecord<'_>) -> Entry {
         let value = record.value.unwrap_or_default();
+        // No URL can hold a longer text.
+        let text = record.key_text.filter(|text| u16::try_from(text.len()).is_ok());
+        let text_bytes = text.map_or(0, str::len);
         let header_bytes = |(name, value): &(&[u8], Option<&[u8]>)| {
             2 * size_of::<u32>() + name.len() + value.map_or(0, <[u8]>::len)
         };
         let headers_bytes: usize = record.headers.iter().map(header_bytes).sum();
-        let mut bytes = Vec::with_capacity(record.key.len() + value.len() + headers_bytes);
+        let mut bytes =
+            Vec::with_capacity(record.key.len() + value.len() + text_bytes + headers_bytes);
         bytes.extend_from_slice(record.key);
         bytes.extend_from_slice(value);
+        bytes.extend_from_slice(text.unwrap_or_default().as_bytes());
         for part in record.headers.iter().flat_map(|(name, value)| [Some(*name), *value]) {
             bytes.extend(part.map_or(NULL_LENGTH, length).to_le_bytes());
             bytes.extend_from_slice(part.unwrap_or_default());
@@ -57,7 +78,13 @@ impl Entry {
             partition: record.partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            state: if record.value.is_some() { EntryState::Current } else { EntryState::Deletion },
+            state: if record.value.is_some() { EntryState::Current } else { EntryState::Tombstone },
+            text_role: match text {
+                None => TextRole::Absent,
+                Some(_) if record.is_identified_by_text => TextRole::Identity,
+                Some(_) => TextRole::Alias,
+            },
+            text_bytes: text_bytes as u16,
             key_bytes: length(record.key),
             value_bytes: length(value),
             bytes: bytes.into_boxed_slice(),
@@ -68,9 +95,28 @@ impl Entry {
         &self.bytes[..self.key_bytes as usize]
     }
 
+    /// The text form of the key, if it differs from the key's bytes.
+    pub fn key_text(&self) -> Option<&str> {
+        std::str::from_utf8(self.text()?).ok()
+    }
+
+    pub(crate) fn text(&self) -> Option<&[u8]> {
+        (self.text_role != TextRole::Absent)
+            .then(|| &self.bytes[self.value_end()..self.headers_start()])
+    }
+
+    /// The text form, if it identifies the key: see [`NewRecord::is_identified_by_text`].
+    pub fn identifying_text(&self) -> Option<&[u8]> {
+        if self.text_role == TextRole::Identity { self.text() } else { None }
+    }
+
+    pub(crate) fn is_deletion(&self) -> bool {
+        matches!(self.state, EntryState::Tombstone | EntryState::Expired)
+    }
+
     /// `None` if the key was deleted.
     pub fn value(&self) -> Option<&[u8]> {
-        let value = &self.bytes[self.key_bytes as usize..self.headers_start()];
+        let value = &self.bytes[self.key_bytes as usize..self.value_end()];
         (self.state == EntryState::Current).then_some(value)
     }
 
@@ -89,7 +135,7 @@ impl Entry {
 
     /// The bytes of key, value and headers.
     pub fn size(&self) -> usize {
-        self.bytes.len()
+        self.bytes.len() - usize::from(self.text_bytes)
     }
 
     /// The size of the allocation. The allocator rounds up to one of four sizes between two powers of two, and at least to 16
@@ -101,12 +147,17 @@ impl Entry {
 
     pub(crate) fn make_obsolete(&mut self) {
         self.state = EntryState::Obsolete;
+        self.text_bytes = 0;
         self.key_bytes = 0;
         self.value_bytes = 0;
         self.bytes = Box::default();
     }
 
     fn headers_start(&self) -> usize {
+        self.value_end() + usize::from(self.text_bytes)
+    }
+
+    fn value_end(&self) -> usize {
         self.key_bytes as usize + self.value_bytes as usize
     }
 }

@@ -1,5 +1,5 @@
-//! The index of a view, which is an in-memory table with the latest record of each key. The index holds the positions of the
-//! current entries in the view's changelog, sorted by key and then by partition.
+//! An index of a view, which is an in-memory table with the latest record of each key. The index holds the positions of entries in
+//! the view's changelog, sorted by the bytes or the text form of their keys, and then by partition.
 //!
 //! A `BTreeMap` would need a second copy of each key. This index is a B-tree of two levels that compares the keys in the changelog
 //! instead. Each such comparison is likely to miss the processor's cache. So a leaf knows how many bytes all of its keys share, and
@@ -8,11 +8,11 @@
 use crate::changelog::{Changelog, Position};
 use crate::entry::Entry;
 
-/// A key and a partition.
-pub(crate) type SortKey<'a> = (&'a [u8], i32);
+/// The bytes by which the index sorts, the key if those are its text form, and the partition.
+pub(crate) type SortKey<'a> = (&'a [u8], &'a [u8], i32);
 
 #[derive(Debug, Default)]
-pub(crate) struct KeyIndex {
+pub(crate) struct KeyIndex<const BY_TEXT: bool> {
     /// No leaf is empty. The first leaf also takes all keys below its lower bound.
     leaves: Vec<Leaf>,
     len: usize,
@@ -22,7 +22,7 @@ pub(crate) struct KeyIndex {
 #[derive(Debug, Default)]
 struct Leaf {
     /// The leaf holds the keys from this one up to the lower bound of the next leaf.
-    lower_bound: (Box<[u8]>, i32),
+    lower_bound: (Box<[u8]>, Box<[u8]>, i32),
     /// The length of the prefix that both bounds share, and so every key between them. It is zero in the first and the last leaf.
     shared_bytes: usize,
     slots: Vec<Slot>,
@@ -34,65 +34,106 @@ struct Slot {
     position: Position,
 }
 
-impl KeyIndex {
+/// The outcome of [`KeyIndex::insert`].
+pub(crate) struct Insertion {
+    pub(crate) replaced: Option<Position>,
+    /// False if no other entry has the key. That is the usual case, and this saves it a second search.
+    pub(crate) may_share_key: bool,
+}
+
+impl<const BY_TEXT: bool> KeyIndex<BY_TEXT> {
     pub(crate) fn len(&self) -> usize {
         self.len
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == 0
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
         2 * self.len * size_of::<Slot>() + self.bound_bytes
     }
 
-    /// Makes the entry at `position` the current one of its key. Returns the position of the entry that it replaces.
-    pub(crate) fn insert(&mut self, log: &Changelog, position: Position) -> Option<Position> {
+    /// Makes the entry at `position` the one of its key and partition.
+    pub(crate) fn insert(&mut self, log: &Changelog, position: Position) -> Insertion {
         if self.leaves.is_empty() {
             self.leaves.push(Leaf::default());
         }
-        let wanted = sort_key(&log[position]);
+        let wanted = sort_key::<BY_TEXT>(&log[position]);
         let number = self.leaf_of(wanted);
         let leaf = &mut self.leaves[number];
-        match leaf.search(log, wanted) {
-            Ok(at) => return Some(std::mem::replace(&mut leaf.slots[at].position, position)),
+        let found = leaf.search::<BY_TEXT>(log, wanted);
+        let head = head(wanted.0, leaf.shared_bytes);
+        let (Ok(at) | Err(at)) = found;
+        let neighbours = [at.wrapping_sub(1), at + usize::from(found.is_ok())];
+        let has_key = |slot: &Slot| {
+            slot.head == head && sort_key::<BY_TEXT>(&log[slot.position]).0 == wanted.0
+        };
+        let may_share_key = neighbours.iter().any(|at| leaf.slots.get(*at).is_none_or(has_key));
+        match found {
+            Ok(at) => {
+                let replaced = Some(std::mem::replace(&mut leaf.slots[at].position, position));
+                return Insertion { replaced, may_share_key };
+            }
             Err(at) => {
                 if leaf.slots.len() == leaf.slots.capacity() {
                     // Doubling would leave up to half of a leaf unused.
                     leaf.slots.reserve_exact(leaf.slots.len() / 4 + 1);
                 }
-                leaf.slots.insert(at, Slot { head: head(wanted.0, leaf.shared_bytes), position });
+                leaf.slots.insert(at, Slot { head, position });
             }
         }
         self.len += 1;
         if leaf.slots.len() == LEAF_SLOTS_MAX {
             self.split(log, number);
         }
-        None
+        Insertion { replaced: None, may_share_key }
     }
 
-    /// Returns the position of the key's entry, if there was one.
-    pub(crate) fn remove(&mut self, log: &Changelog, wanted: SortKey<'_>) -> Option<Position> {
+    pub(crate) fn remove(&mut self, log: &Changelog, position: Position) {
+        let wanted = sort_key::<BY_TEXT>(&log[position]);
         let number = self.leaf_of(wanted);
-        let leaf = self.leaves.get_mut(number)?;
-        let removed = leaf.slots.remove(leaf.search(log, wanted).ok()?);
+        let Some(leaf) = self.leaves.get_mut(number) else { return };
+        let Ok(at) = leaf.search::<BY_TEXT>(log, wanted) else { return };
+        leaf.slots.remove(at);
         self.len -= 1;
         if leaf.slots.is_empty() {
-            self.bound_bytes -= self.leaves.remove(number).lower_bound.0.len();
+            self.bound_bytes -= self.leaves.remove(number).bound_bytes();
             // The previous leaf takes over the range. If there is none, the next leaf does, which is now the first.
             self.update_heads(log, number.saturating_sub(1));
         } else if leaf.slots.len() <= leaf.slots.capacity() / 4 {
             leaf.slots.shrink_to(2 * leaf.slots.len());
         }
-        Some(removed.position)
     }
 
-    /// The entries in order, from the first that is not below `first`.
-    pub(crate) fn entries_from<'a>(
+    /// The positions in order, from the first entry that is not below `first`.
+    pub(crate) fn positions_from<'a>(
         &'a self,
-        log: &'a Changelog,
+        log: &Changelog,
         first: SortKey<'_>,
-    ) -> impl Iterator<Item = &'a Entry> + use<'a> {
-        let leaves = &self.leaves[self.leaf_of(first)..];
-        let (Ok(at) | Err(at)) = leaves.first().map_or(Err(0), |leaf| leaf.search(log, first));
-        leaves.iter().flat_map(|leaf| &leaf.slots).skip(at).map(|slot| &log[slot.position])
+    ) -> impl Iterator<Item = Position> + use<'a, BY_TEXT> {
+        let (number, _, upper) = self.split_at(log, first);
+        let later = self.leaves.iter().skip(number + 1).flat_map(|leaf| &leaf.slots);
+        upper.iter().chain(later).map(|slot| slot.position)
+    }
+
+    /// The positions in reverse order, from the last entry that is below `end`.
+    pub(crate) fn positions_before<'a>(
+        &'a self,
+        log: &Changelog,
+        end: SortKey<'_>,
+    ) -> impl Iterator<Item = Position> + use<'a, BY_TEXT> {
+        let (number, lower, _) = self.split_at(log, end);
+        let earlier = self.leaves[..number].iter().flat_map(|leaf| &leaf.slots);
+        earlier.chain(lower).rev().map(|slot| slot.position)
+    }
+
+    /// The number of the leaf for a key, its slots below the key, and its other slots.
+    fn split_at(&self, log: &Changelog, wanted: SortKey<'_>) -> (usize, &[Slot], &[Slot]) {
+        let number = self.leaf_of(wanted);
+        let Some(leaf) = self.leaves.get(number) else { return (0, &[], &[]) };
+        let (Ok(at) | Err(at)) = leaf.search::<BY_TEXT>(log, wanted);
+        (number, &leaf.slots[..at], &leaf.slots[at..])
     }
 
     /// Updates the positions after a compaction of the changelog.
@@ -104,17 +145,20 @@ impl KeyIndex {
 
     fn leaf_of(&self, wanted: SortKey<'_>) -> usize {
         let later_leaves = self.leaves.get(1..).unwrap_or_default();
-        later_leaves.partition_point(|leaf| (&*leaf.lower_bound.0, leaf.lower_bound.1) <= wanted)
+        later_leaves.partition_point(|Leaf { lower_bound: bound, .. }| {
+            (&*bound.0, &*bound.1, bound.2) <= wanted
+        })
     }
 
     fn split(&mut self, log: &Changelog, number: usize) {
         let lower = &mut self.leaves[number];
         let slots = lower.slots.split_off(LEAF_SLOTS_MAX / 2);
         lower.slots.shrink_to_fit();
-        let (key, partition) = sort_key(&log[slots[0].position]);
+        let (sorted, key, partition) = sort_key::<BY_TEXT>(&log[slots[0].position]);
         let shared_bytes = lower.shared_bytes;
-        let upper = Leaf { lower_bound: (key.into(), partition), shared_bytes, slots };
-        self.bound_bytes += key.len();
+        let upper =
+            Leaf { lower_bound: (sorted.into(), key.into(), partition), shared_bytes, slots };
+        self.bound_bytes += upper.bound_bytes();
         self.leaves.insert(number + 1, upper);
         self.update_heads(log, number);
         self.update_heads(log, number + 1);
@@ -135,24 +179,37 @@ impl KeyIndex {
         {
             leaf.shared_bytes = shared_bytes;
             for slot in &mut leaf.slots {
-                slot.head = head(log[slot.position].key(), shared_bytes);
+                slot.head = head(sort_key::<BY_TEXT>(&log[slot.position]).0, shared_bytes);
             }
         }
     }
 }
 
 impl Leaf {
+    fn bound_bytes(&self) -> usize {
+        self.lower_bound.0.len() + self.lower_bound.1.len()
+    }
+
     /// Like [`slice::binary_search`]. The key must lie in the leaf's range.
-    fn search(&self, log: &Changelog, wanted: SortKey<'_>) -> Result<usize, usize> {
+    fn search<const BY_TEXT: bool>(
+        &self,
+        log: &Changelog,
+        wanted: SortKey<'_>,
+    ) -> Result<usize, usize> {
         let wanted_head = head(wanted.0, self.shared_bytes);
         self.slots.binary_search_by(|slot| {
-            slot.head.cmp(&wanted_head).then_with(|| sort_key(&log[slot.position]).cmp(&wanted))
+            slot.head
+                .cmp(&wanted_head)
+                .then_with(|| sort_key::<BY_TEXT>(&log[slot.position]).cmp(&wanted))
         })
     }
 }
 
-fn sort_key(entry: &Entry) -> SortKey<'_> {
-    (entry.key(), entry.partition)
+pub(crate) fn sort_key<const BY_TEXT: bool>(entry: &Entry) -> SortKey<'_> {
+    match BY_TEXT {
+        true => (entry.text().unwrap_or_default(), entry.key(), entry.partition),
+        false => (entry.key(), &[], entry.partition),
+    }
 }
 
 /// The four bytes of a key after the shared prefix, padded with zeroes. A lower head means a lower key.

@@ -9,10 +9,18 @@ mod changelog;
 
 mod key_index;
 
+mod newest;
+
+mod selection;
+
 mod view;
+
+mod listing;
 
 mod cursor;
 
 pub use cursor::{ChangeCursor, CursorExpired};
 pub use entry::{Entry, NewRecord};
+pub use newest::{KeyState, NewestRecord};
+pub use selection::{KeyPosition, KeySelection};
 pub use view::KeyView;

@@ -109,6 +109,11 @@ impl<E: Env> CallerGateway<E> {
         self.node().metadata.image()
     }
 
+    /// False if this broker has had no recent contact with the controller, so that [`Self::image`] may name former leaders.
+    pub fn has_current_metadata(&self) -> bool {
+        self.node().lifecycle.has_current_metadata()
+    }
+
     pub fn cluster_id(&self) -> &str {
         &self.node().identity.cluster_id
     }

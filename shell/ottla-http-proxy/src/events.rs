@@ -12,6 +12,8 @@ use ottla_http::error::HttpError;
 use ottla_http::route::{HttpRoute, RouteRight, with};
 use ottla_protocol::acl::AclOperation;
 
+mod packed_offsets;
+
 mod position;
 
 mod filter;
@@ -36,13 +38,15 @@ mod key_query;
 
 mod recent_changes;
 
+mod sent_keys;
+
 mod state;
 
 mod response;
 
 pub(crate) use event::{EventBuilder, EventFormat, RecordEvent};
 pub(crate) use filter::StreamFilter;
-pub(crate) use key_query::{KeyQuery, base64url};
+pub(crate) use key_query::KeyQuery;
 use response::{MEDIA_TYPE, SharedReaders};
 pub(crate) use start::format;
 
@@ -70,7 +74,18 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
         try_again: Some(try_again),
         ..route.answers(200, MEDIA_TYPE)
     };
-    routes.map(as_stream).into()
+    let module = HttpRoute::new(
+        (Method::GET, "/live-state.mjs"),
+        RouteRight::Open,
+        "A JavaScript module that keeps the current values of compacted topics",
+        |_| {
+            std::future::ready(Ok(answer::whole(
+                JAVASCRIPT,
+                include_str!("../assets/live-state.mjs"),
+            )))
+        },
+    );
+    routes.map(as_stream).into_iter().chain([module.answers(200, JAVASCRIPT)]).collect()
 }
 
 /// The response to a temporary error, for example while the node starts. It has status 200, because a browser never reconnects
@@ -78,6 +93,8 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
 fn try_again(error: &HttpError) -> HttpResponse {
     answer::whole(MEDIA_TYPE, format!("{}{}", response::RETRY, response::failure(error)))
 }
+
+const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Name, JSON type and description of a parameter of the query.
 type Parameter = (&'static str, &'static str, &'static str);
@@ -105,7 +122,7 @@ pub(crate) const PREFIX: Parameter = ("prefix", "string", "Only keys that begin 
 pub(crate) const KEY_FORMAT: Parameter = (
     "key_format",
     "string",
-    "The form of keys in the request: string (default), or binary for base64url",
+    "The form of keys in the request: string (default) as in the field key_text, or binary for base64url",
 );
 pub(crate) const STALE: Parameter =
     ("stale", "boolean", "Does not ask the leaders, so the latest writes may be missing");

@@ -34,6 +34,7 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
             "string",
             "Only greater keys. The field next of an answer has the URL of the next page.",
         ),
+        ("page", "string", "A position from the field next of an answer"),
         ("limit", "integer", "The most keys of a page: 100 by default, 10000 at most"),
         WHERE,
         PARTITION,

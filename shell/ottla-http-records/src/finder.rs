@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ottla_broker::callers::HttpCaller;
 use ottla_config::BrokerConfig;
@@ -25,6 +27,8 @@ use crate::context::context_in;
 const SUBJECTS_MAX: usize = 256;
 /// The maximum number of parsed schemas that a finder keeps, in addition to the registry's cache.
 const RECENT_MAX: usize = 4;
+/// The maximum number of schemas that may have been registered in the second since this node last read the registry's topic.
+const NEW_IDS_MAX: i32 = 1000;
 
 /// Finds and caches schemas for the duration of one read.
 pub struct SchemaFinder {
@@ -33,8 +37,11 @@ pub struct SchemaFinder {
     config: Arc<BrokerConfig>,
     pub reader: SchemaAudience,
     recent: Mutex<Vec<(SchemaAndTopic, OwnedSchema)>>,
-    /// The lookups that have failed. They are cached because binary data often looks like a schema id, and each unknown id costs a
-    /// request. A schema is registered before its records are written, so the result holds for the whole read.
+    /// Whether this read has made the registry catch up. Binary data often looks like a schema id, and each unknown id would cost a
+    /// request. A schema is registered before its records are written, so once is enough.
+    has_caught_up: AtomicBool,
+    last_key_subject: Mutex<Option<(i32, String, KeySubject)>>,
+    /// The lookups that have failed.
     unknown: Mutex<BTreeMap<SchemaAndTopic, HttpError>>,
     used: Mutex<Vec<SchemaOwners>>,
 }
@@ -60,6 +67,19 @@ pub enum SchemaName {
     Id(i32, bool),
 }
 
+/// The subject of the schema that a key seems to name, from the most likely kind to the least.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeySubject {
+    /// `TOPIC-key`.
+    Own,
+    /// The keys of another topic, or a record's name.
+    Other,
+    OfValues,
+    Unknown,
+    /// The id is far from all that the registry has assigned.
+    Impossible,
+}
+
 /// The name of a schema, and the topic of the record.
 type SchemaAndTopic = (SchemaName, String);
 /// A parsed schema, and the subjects that it belongs to. The subjects are set only if a reader's permission on them must be
@@ -74,6 +94,8 @@ impl SchemaFinder {
             config: node.gateway.config(),
             reader: SchemaAudience::Topic,
             recent: Mutex::default(),
+            has_caught_up: AtomicBool::new(false),
+            last_key_subject: Mutex::default(),
             unknown: Mutex::default(),
             used: Mutex::default(),
         })
@@ -102,11 +124,77 @@ impl SchemaFinder {
         std::mem::take(&mut self.used.lock())
     }
 
+    /// Says what the id in a key stands for. An id that no new schema can have costs no request.
+    pub(crate) async fn key_subject(&self, id: i32, topic: &str) -> HttpResult<KeySubject> {
+        if id <= 0 {
+            return Ok(KeySubject::Impossible);
+        }
+        if let Some((last_id, last_topic, found)) = &*self.last_key_subject.lock()
+            && *last_id == id
+            && last_topic == topic
+        {
+            return Ok(*found);
+        }
+        let own = context_in(&self.image, &self.config, topic).beside(&format!("{topic}-key"));
+        let judge = |registry: &Registry| {
+            let subjects = registry.with_id(id, &own).map(|version| match version.subject.name() {
+                name if name == own.name() => KeySubject::Own,
+                name if name.ends_with("-value") => KeySubject::OfValues,
+                _ => KeySubject::Other,
+            });
+            let may_be_new = id <= registry.highest_id(&own).saturating_add(NEW_IDS_MAX);
+            Ok(subjects.min().unwrap_or(if may_be_new {
+                KeySubject::Unknown
+            } else {
+                KeySubject::Impossible
+            }))
+        };
+        let mut found = self.registry.read_known(judge).await?;
+        if found == KeySubject::Unknown && !self.has_caught_up.load(Relaxed) {
+            self.catch_up().await?;
+            found = self.registry.read_known(judge).await?;
+        }
+        *self.last_key_subject.lock() = Some((id, topic.to_owned(), found));
+        Ok(found)
+    }
+
+    /// The schemas that the registry lacks.
+    pub(crate) fn missing(&self) -> Vec<SchemaName> {
+        self.unknown
+            .lock()
+            .iter()
+            .filter(|(_, error)| error.status == 404)
+            .map(|((name, _), _)| *name)
+            .collect()
+    }
+
+    /// Whether the reader was refused this schema for lack of a permission.
+    pub(crate) fn has_refused(&self, name: SchemaName, topic: &str) -> bool {
+        self.unknown.lock().get(&(name, topic.to_owned())).is_some_and(|error| error.status == 403)
+    }
+
+    async fn catch_up(&self) -> Result<(), RegistryError> {
+        Box::pin(self.registry.catch_up()).await?;
+        self.has_caught_up.store(true, Relaxed);
+        Ok(())
+    }
+
     async fn ask(&self, mark: SchemaAndTopic) -> HttpResult<OwnedSchema> {
         if let Some(error) = self.unknown.lock().get(&mark) {
             return Err(error.clone());
         }
-        match self.registry.parsed_version(|registry| self.choose(registry, &mark)).await {
+        let choose = |registry: &Registry| self.choose(registry, &mark);
+        let finding = async {
+            if let Err(error) = self.registry.read_known(|registry| Ok(choose(registry))).await? {
+                if self.has_caught_up.load(Relaxed) {
+                    return Err(error);
+                }
+                self.catch_up().await?;
+                self.registry.read_known(|registry| Ok(choose(registry))).await??;
+            }
+            self.registry.parsed_version(choose).await
+        };
+        match finding.await {
             Ok(((_, parsed), owners)) => {
                 let mut recent = self.recent.lock();
                 recent.truncate(RECENT_MAX - 1);

@@ -16,8 +16,12 @@ pub mod schemas;
 
 pub mod payload;
 
+pub mod key_text;
+
 pub mod reading;
 
 pub mod topics;
+
+pub mod leadership;
 
 pub mod views;

@@ -146,6 +146,11 @@ pub fn write_plain(out: &mut String, format: PayloadFormat, bytes: &[u8]) -> Res
     Ok(())
 }
 
+/// Control characters rule out text, because big-endian numbers are often valid UTF-8.
+pub fn has_no_control_characters(bytes: &[u8]) -> bool {
+    !bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
+}
+
 pub fn write_text(out: &mut String, text: &str) {
     out.push_str(&serde_json::to_string(text).unwrap_or_default());
 }

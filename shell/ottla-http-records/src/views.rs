@@ -10,16 +10,20 @@ use ottla_env::Env;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::started::StartedNode;
 
+use crate::leadership;
 use crate::topics::FoundTopic;
+
+pub mod page_token;
 
 mod progress;
 mod topic_view;
 mod registry;
 mod leaders;
+mod key_decoder;
 mod loader;
 
 use registry::ViewRegistry;
-pub use topic_view::{Freshness, TopicView, ViewHandle, record_of};
+pub use topic_view::{Freshness, TopicView, ViewHandle, ViewRecord};
 
 /// Creates the node's table of views. It is called when the node has started.
 pub fn start(node: &mut StartedNode) {
@@ -36,15 +40,24 @@ pub async fn open(
     topic: &FoundTopic,
     freshness: Freshness,
 ) -> HttpResult<ViewHandle> {
+    let check_metadata = || {
+        if freshness == Freshness::Stale {
+            Ok(())
+        } else {
+            leadership::require_current_metadata(node)
+        }
+    };
+    check_metadata()?;
     require_compacted(node, topic)?;
     let registry = node.parts.get::<Arc<ViewRegistry>>();
     let registry = registry.ok_or_else(|| HttpError::new(500, "this node keeps no views"))?;
-    let (handle, is_new) = registry.join(node, topic)?;
+    let (mut handle, is_new) = registry.join(node, topic)?;
     if is_new {
         let task = loader::run(Arc::clone(node), Arc::clone(registry), handle.shared());
         drop(node.env.spawn("http view", task));
     }
     handle.wait_until(freshness).await?;
+    check_metadata()?;
     Ok(handle)
 }
 

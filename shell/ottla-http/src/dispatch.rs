@@ -148,6 +148,9 @@ impl HttpDispatcher {
         for text in peer.warnings.lock().drain(..) {
             response.headers_mut().append(header::WARNING, warning(&text));
         }
+        response
+            .headers_mut()
+            .append(header::VARY, HeaderValue::from_static("Accept-Encoding, Origin"));
         if accepts_gzip {
             pack(&mut response);
         }

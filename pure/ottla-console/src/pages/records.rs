@@ -38,7 +38,8 @@ pub struct TopicKeysPage {
     /// The number of keys in the topic. `None` if they cannot be read.
     pub total: Option<DisplayCount>,
     pub records: RecordLines,
-    /// The link to the next page of keys.
+    /// The links to the neighbouring pages of keys.
+    pub earlier: Option<String>,
     pub later: Option<String>,
     pub notice: String,
 }
@@ -61,6 +62,9 @@ pub struct ListPositions {
 #[serde(transparent)]
 pub struct RecordLines {
     pub lines: Vec<RecordLine>,
+    /// Whether key and value stand before the record's time and position.
+    #[serde(skip)]
+    pub has_key_first: bool,
 }
 
 #[derive(Serialize)]

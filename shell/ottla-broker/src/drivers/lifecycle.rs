@@ -101,6 +101,8 @@ pub(crate) struct LifecycleDriver<E: Env> {
     heartbeat_answers: watch::Sender<()>,
     /// When a controller has last answered a heartbeat.
     answered_at: parking_lot::Mutex<Option<MonoTime>>,
+    /// The controller answers again after a silence, and the metadata may still lack what has happened meanwhile.
+    is_catching_up: AtomicBool,
     /// A disk call hangs, and this broker has asked to be fenced.
     has_hung_disk: AtomicBool,
     pub(crate) clients: ClientConnections,
@@ -133,6 +135,7 @@ impl<E: Env> LifecycleDriver<E> {
             may_shut_down: watch::Sender::new(false),
             heartbeat_answers: watch::Sender::new(()),
             answered_at: parking_lot::Mutex::default(),
+            is_catching_up: AtomicBool::new(false),
             has_hung_disk: AtomicBool::new(false),
             clients: ClientConnections::default(),
             replicas,

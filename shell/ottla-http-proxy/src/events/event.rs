@@ -10,8 +10,10 @@ use ottla_http::memory::{HeldMemory, HttpMemory};
 use ottla_http::started::StartedNode;
 use ottla_http::work::HttpWork;
 use ottla_http_records::finder::{SchemaAudience, SchemaOwners};
+use ottla_http_records::key_text;
 use ottla_http_records::payload::{self, DecodeFault, PayloadFormat, RecordPart};
 use ottla_http_records::schemas::RecordSchemas;
+use ottla_http_records::views::ViewRecord;
 use ottla_protocol::records::RecordFingerprint;
 
 use super::filter::{FilteredRecord, StreamFilter};
@@ -83,24 +85,43 @@ impl EventBuilder {
         work: &HttpWork,
         record: &ConsumedRecord,
     ) -> HttpResult<RecordEvent> {
+        // The text form may need the registry, which a stream with a fixed format must not wait for.
+        let Some(key) = record.key.as_ref() else {
+            return self.make_with(work, record, None).await;
+        };
+        let text = match self.format.uses_schemas() {
+            true => {
+                Some(key_text::shown(key, key_text::of_record(&self.own, record).await?.as_deref()))
+            }
+            false => None,
+        };
+        self.make_with(work, record, text.as_deref()).await
+    }
+
+    async fn make_with(
+        &self,
+        work: &HttpWork,
+        record: &ConsumedRecord,
+        key_text: Option<&str>,
+    ) -> HttpResult<RecordEvent> {
         let form = (self.format, self.bytes_max);
-        let made = RecordEvent::of((work, &self.all), form, record).await;
+        let made = RecordEvent::of((work, &self.all), form, record, key_text).await;
         let owners = self.all.finder.take_used();
         let mut event = made?;
         if !owners.is_empty() {
-            let bare = RecordEvent::of((work, &self.own), form, record).await?;
+            let bare = RecordEvent::of((work, &self.own), form, record, key_text).await?;
             event.guarded = Some(Arc::new((owners, bare)));
         }
         Ok(event)
     }
 
-    /// Like [`Self::make`]. A large event gets its memory at once, or fails.
+    /// Like [`Self::make`], for a record of a view. A large event gets its memory at once, or fails.
     pub(crate) async fn make_counted(
         &self,
         work: &HttpWork,
-        record: &ConsumedRecord,
+        ViewRecord { record, key_text }: &ViewRecord,
     ) -> HttpResult<RecordEvent> {
-        let mut event = self.make(work, record).await?;
+        let mut event = self.make_with(work, record, Some(key_text)).await?;
         if event.bytes() >= LARGE_EVENT_BYTES {
             event.memory = Some(Arc::new(self.memory.hold(event.bytes())?));
         }
@@ -147,6 +168,7 @@ impl RecordEvent {
             usize,
         ),
         record: &ConsumedRecord,
+        key_text: Option<&str>,
     ) -> HttpResult<RecordEvent> {
         let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
         let mut text = format!(
@@ -162,13 +184,18 @@ impl RecordEvent {
         if size > bytes_max {
             return Err(too_large());
         }
+        let has_number_key = record
+            .key
+            .as_ref()
+            .zip(key_text)
+            .is_some_and(|(key, text)| key_text::shows_number(key, text));
         for part in [RecordPart::Key, RecordPart::Value] {
             text.extend([",\"", part.name(), "\":"]);
             let Some(bytes) = payload::bytes_of(record, part) else {
                 text.push_str("null");
                 continue;
             };
-            let decoded = if format.is_none() {
+            let decoded = if format.is_none() && !(has_number_key && part == RecordPart::Key) {
                 Some(payload::decode(schemas, record, part).await)
             } else {
                 None
@@ -190,17 +217,25 @@ impl RecordEvent {
         }
         text.push_str(",\"headers\":[");
         write_headers(&mut text, record);
+        text.push(']');
+        if let Some(key_text) = key_text {
+            text.push_str(",\"key_text\":");
+            payload::write_text(&mut text, key_text);
+        }
         // In JSON, line breaks can only be white space. In a server-sent event they would end the data line.
         if text.contains(['\n', '\r']) {
             text = text.replace(['\n', '\r'], " ");
         }
-        text.push_str("]}\n\n");
+        text.push_str("}\n\n");
         // Allow a quarter more than the limit, so that the format names and the headers fit beside a value of the maximum size.
         if text.len() > bytes_max + bytes_max / 4 {
             return Err(too_large());
         }
-        let filtered =
-            if is_filtered { Some(FilteredRecord::of(schemas, record).await?) } else { None };
+        let filtered = if is_filtered {
+            Some(FilteredRecord::of(schemas, record, has_number_key).await?)
+        } else {
+            None
+        };
         if filtered.as_ref().is_some_and(|filtered| filtered.bytes > bytes_max) {
             return Err(too_large());
         }
@@ -241,9 +276,7 @@ fn write_first(
     may_be_json: bool,
     bytes: &[u8],
 ) -> PayloadFormat {
-    // Control characters rule out text, because big-endian numbers are often valid UTF-8.
-    let is_text =
-        || !bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
+    let is_text = || payload::has_no_control_characters(bytes);
     let formats = match wanted {
         Some(format) => [format; 2],
         None if may_be_json && is_text() => [PayloadFormat::Json, PayloadFormat::String],

@@ -31,12 +31,20 @@ const HEADER_BYTES: usize = size_of::<(Box<[u8]>, Option<Bytes>)>();
 
 impl FilteredRecord {
     /// Copies a record and decodes its key and value. Call it inside `HttpWork::run`.
-    pub(super) async fn of(schemas: &RecordSchemas, record: &ConsumedRecord) -> HttpResult<Self> {
+    pub(super) async fn of(
+        schemas: &RecordSchemas,
+        record: &ConsumedRecord,
+        has_number_key: bool,
+    ) -> HttpResult<Self> {
         let copy = |bytes: Option<&Bytes>| bytes.map(|bytes| Bytes::copy_from_slice(bytes));
         let mut parts = [FilteredPart::Stored(None), FilteredPart::Stored(None)];
         let mut bytes = payload::size_of_record(record) + HEADER_BYTES * record.headers.len();
         for (slot, part) in parts.iter_mut().zip([RecordPart::Key, RecordPart::Value]) {
             let Some(stored) = payload::bytes_of(record, part) else { continue };
+            if has_number_key && part == RecordPart::Key {
+                *slot = FilteredPart::Stored(copy(Some(stored)));
+                continue;
+            }
             *slot = match payload::decode_in(JsonStyle::Plain, schemas, record, part).await {
                 Ok((_, json)) => {
                     bytes += json.memory_bytes();

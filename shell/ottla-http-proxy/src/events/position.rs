@@ -2,12 +2,16 @@
 //!
 //! Offsets alone do not show that a log was truncated and has grown again (ADR 63). So further numbers follow them, under negative
 //! partition numbers. Nodes of earlier releases ignore those, so that a stream can move between all nodes during an upgrade.
+//!
+//! With many partitions, `~` and their [`packed_offsets`] stand in place of the pairs. Releases before 0.6.0 reject that form.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use ottla_protocol::Uuid;
 use ottla_protocol::records::RecordFingerprint;
+
+use super::packed_offsets;
 
 /// The next offset in each partition. A partition without an entry is read from its beginning.
 pub(super) type StreamOffsets = BTreeMap<i32, i64>;
@@ -39,7 +43,15 @@ impl StreamPosition {
     /// Appends the position. `topic` is the text of the topic's id.
     pub(super) fn write(&self, out: &mut String, topic: &str) {
         out.push_str(topic);
-        let offsets = self.offsets.iter().map(|(partition, offset)| (*partition, *offset));
+        let mut separator = '/';
+        let mut pairs = self.offsets.iter();
+        if pairs.len() > PAIRS_MAX {
+            out.push_str("/~");
+            packed_offsets::write(out, &self.offsets);
+            separator = ',';
+            pairs = Default::default();
+        }
+        let offsets = pairs.map(|(partition, offset)| (*partition, *offset));
         let newest = self.newest_ms.map(|ms| (NEWEST_MS, ms));
         let last = self.last.into_iter().flat_map(|last| {
             LAST_RECORD.into_iter().zip([
@@ -48,7 +60,6 @@ impl StreamPosition {
                 last.fingerprint.0.into(),
             ])
         });
-        let mut separator = '/';
         for (key, number) in offsets.chain(newest).chain(last) {
             let _memory_takes_all = write!(out, "{separator}{key}:{number}");
             separator = ',';
@@ -61,11 +72,17 @@ impl StreamPosition {
             Some((topic, pairs)) => (Some(topic.parse().ok()?), pairs),
             None => (None, text),
         };
-        let pair = |pair: &str| {
+        let pair = |pair: &str| -> Option<(i32, i64)> {
             let (partition, offset) = pair.split_once(':')?;
             Some((partition.parse().ok()?, offset.parse().ok().filter(|offset| *offset >= 0)?))
         };
-        let mut offsets: StreamOffsets = pairs.split(',').map(pair).collect::<Option<_>>()?;
+        let mut offsets = StreamOffsets::new();
+        for part in pairs.split(',') {
+            match part.strip_prefix('~') {
+                Some(packed) => offsets.extend(packed_offsets::read(packed)?),
+                None => offsets.extend([pair(part)?]),
+            }
+        }
         let newest_ms = offsets.remove(&NEWEST_MS);
         let last = match LAST_RECORD.map(|key| offsets.remove(&key)) {
             [Some(partition), Some(offset), Some(fingerprint)] => Some(LastRecord {
@@ -79,5 +96,6 @@ impl StreamPosition {
     }
 }
 
+const PAIRS_MAX: usize = 64;
 const NEWEST_MS: i32 = -1;
 const LAST_RECORD: [i32; 3] = [-2, -3, -4];

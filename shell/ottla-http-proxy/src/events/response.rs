@@ -8,14 +8,14 @@ use ottla_http::answer::{self, HttpResponse};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::topics::{self, FoundTopic};
-use ottla_http_records::{filtering, views};
+use ottla_http_records::{filtering, leadership, views};
 use ottla_protocol::acl::{AclOperation, AclResourceType};
 
 use super::event::EventFormat;
 use super::filter::StreamFilter;
 use super::output::StreamOutput;
 use super::recent_changes::RecentChanges;
-use super::start::{self, PARTITIONS_MAX};
+use super::start::{self, PARTITIONS_MAX, wants_state};
 use super::state::StateSource;
 use super::stream::EventStream;
 use super::tail::TopicTails;
@@ -33,7 +33,7 @@ pub(super) struct SharedReaders {
 
 enum TopicStream {
     Log(Box<EventStream>),
-    State(StateSource),
+    State(Box<StateSource>),
 }
 
 pub(super) async fn one_topic(
@@ -84,10 +84,6 @@ pub(super) fn failure(error: &HttpError) -> String {
     format!("event: failure\ndata: {}\n\n", error.to_json())
 }
 
-fn wants_state(call: &HttpCall) -> bool {
-    call.queries("from").next().as_deref() == Some(start::STATE)
-}
-
 /// Starts the event stream. Each topic has a flag that says whether the client gets its current keys (`from=state`) instead of its
 /// log.
 async fn serve(
@@ -105,6 +101,7 @@ async fn serve(
     }
     let call = Arc::new(call);
     let node = Arc::clone(call.node()?);
+    leadership::require_current_metadata(&node)?;
     let filter = filtering::of_query(&call, 400)?;
     let wanted = start::format(&call)?;
     let is_alone = !call.parameter("topic").is_empty();
@@ -114,7 +111,7 @@ async fn serve(
         let named_topic = (!is_alone).then(|| topic.name.clone());
         let filter = filter.clone().map(|filter| StreamFilter::new(filter, named_topic));
         HttpResult::Ok(if is_state {
-            TopicStream::State(StateSource::open(&call, &topic, format, filter).await?)
+            TopicStream::State(Box::new(StateSource::open(&call, &topic, format, filter).await?))
         } else {
             let stream = EventStream::open(&call, &shared.tails, index, topic, format, filter);
             TopicStream::Log(Box::new(stream.await?))

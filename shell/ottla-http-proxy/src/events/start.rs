@@ -17,7 +17,11 @@ use crate::time_text;
 /// back in a request header.
 pub(super) const PARTITIONS_MAX: usize = 500;
 /// The value of `from` that asks for the last record of each key. A topic that is not compacted then begins at its end.
-pub(super) const STATE: &str = "state";
+const STATE: &str = "state";
+
+pub(super) fn wants_state(call: &HttpCall) -> bool {
+    call.queries("from").next().as_deref() == Some(STATE)
+}
 
 pub(crate) fn format(call: &HttpCall) -> HttpResult<Option<PayloadFormat>> {
     let Some(name) = call.queries("format").next().filter(|name| name != "auto") else {

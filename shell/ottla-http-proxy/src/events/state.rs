@@ -1,36 +1,39 @@
 //! The state of a compacted topic for one caller: the event `reset`, all current records, the event `ready`, and then each change.
 //!
-//! The stream keeps only a cursor in the topic's view. So it does not know which keys it has sent, and may send `gone` for a key
-//! that the caller never had.
+//! The stream keeps a cursor in the topic's view. Only with a filter does it know which keys it has sent, so it may send `gone` for a
+//! key that the caller never had.
 //!
 //! The "view" is the node's in-memory table with the latest record of each key. Its "generation" changes whenever it is rebuilt
 //! from the log, which invalidates all cursors.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use ottla_client::ConsumedRecord;
 use ottla_env::Env;
 use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
 use ottla_http::started::StartedNode;
 use ottla_http::work::HttpWork;
-use ottla_http_records::payload;
 use ottla_http_records::topics::FoundTopic;
-use ottla_http_records::views::{self, Freshness, ViewHandle};
+use ottla_http_records::views::{self, Freshness, ViewHandle, ViewRecord};
+use ottla_http_records::{leadership, payload};
 use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_view::{ChangeCursor, CursorExpired};
+use serde_json::json;
 
 use super::event::{EventBuilder, EventFormat, RecordEvent};
 use super::filter::StreamFilter;
 use super::key_query::KeyQuery;
 use super::output::{PIECE_BYTES, StreamOutput};
 use super::recent_changes::RecentChanges;
+use super::sent_keys::SentKeys;
 
 pub(super) struct StateStream<'a> {
     call: &'a HttpCall,
     node: &'a Arc<StartedNode>,
     recent: &'a RecentChanges,
     source: StateSource,
+    sent: SentKeys,
 }
 
 /// The view and the options of a state stream. They are prepared before the response begins, because that can fail.
@@ -41,9 +44,19 @@ pub(super) struct StateSource {
     filter: Option<StreamFilter>,
 }
 
-/// The changes of one read of the view, each with its number.
+struct KeyChange {
+    number: u64,
+    /// The key has changed since the stream began, so the caller may have an earlier value.
+    is_news: bool,
+    is_identified_by_text: bool,
+    copy: ViewRecord,
+}
+
+/// The changes of one read of the view.
 struct ChangeBatch {
-    changes: Vec<(u64, ConsumedRecord)>,
+    changes: Vec<KeyChange>,
+    /// The number of the view's last change.
+    last_change: u64,
     is_at_end: bool,
 }
 
@@ -54,7 +67,10 @@ impl StateSource {
         format: EventFormat,
         filter: Option<StreamFilter>,
     ) -> HttpResult<StateSource> {
-        let query = KeyQuery::of(call, topic)?;
+        let mut query = KeyQuery::of(call, topic)?;
+        if query.freshness == Freshness::Fresh {
+            query.freshness = Freshness::Stable;
+        }
         let view = views::open(call.node()?, topic, query.freshness).await?;
         Ok(StateSource { view, query, format, filter })
     }
@@ -65,10 +81,16 @@ impl StateSource {
         recent: &RecentChanges,
         output: &StreamOutput,
     ) -> HttpResult<()> {
-        let mut stream = StateStream { call, node: call.node()?, recent, source: self };
+        let mut stream = StateStream {
+            call,
+            node: call.node()?,
+            recent,
+            source: self,
+            sent: SentKeys::new(false),
+        };
         loop {
             stream.follow_from_start(output).await?;
-            stream.source.view.wait_until(Freshness::Stale).await?;
+            stream.source.view.wait_until(stream.source.query.freshness).await?;
         }
     }
 }
@@ -82,24 +104,47 @@ impl StateStream<'_> {
             self.source.view.read(|keys, generation| (ChangeCursor::new(keys), generation))?;
         let mut opening = format!("event: reset\ndata: {{\"topic\":\"{topic}\"}}\n\n");
         let mut is_ready = false;
+        // The caller is ready once it has this change. The number is unknown while an open transaction hides records.
+        let mut ready_change = None;
+        let mut has_told_wait = false;
+        let mut counts_due_at = self.node.env.now();
+        self.sent = SentKeys::new(self.source.filter.is_some());
         loop {
             self.call.check_login()?;
             self.call.require(AclOperation::Read, AclResourceType::Topic, &topic)?;
+            leadership::require_current_metadata(self.node)?;
             changed.mark_unchanged();
+            let missing = if is_ready { None } else { self.source.view.missing_records() };
             let Some(batch) = self.read(&mut cursor, generation) else { return Ok(()) };
-            let events = self.encode(&batch, &cursor, generation).await?;
+            let events = self.encode(&batch, generation).await?;
+            if missing.is_none() {
+                ready_change.get_or_insert(batch.last_change);
+            }
             let mut writer = output.lock().await;
             writer.push(&std::mem::take(&mut opening));
             for (name, event) in &events {
                 writer.push(name);
                 writer.push_event(event).await;
             }
-            if let Some(changed_counts_event) =
-                self.source.filter.as_mut().and_then(StreamFilter::changed_counts_event)
+            if let Some(filter) = &mut self.source.filter
+                && (!is_ready || self.node.env.now() >= counts_due_at)
+                && let Some(changed_counts_event) = filter.changed_counts_event()
             {
+                counts_due_at = self.node.env.now() + COUNTS_INTERVAL;
                 writer.push(&changed_counts_event);
             }
-            if cursor.has_first_state() && !std::mem::replace(&mut is_ready, true) {
+            if let Some(message) = missing
+                && cursor.has_reached(0)
+                && !std::mem::replace(&mut has_told_wait, true)
+            {
+                writer.push(&format!(
+                    "event: waiting\ndata: {}\n\n",
+                    json!({"topic": topic.as_str(), "message": message})
+                ));
+            }
+            if ready_change.is_some_and(|change| cursor.has_reached(change))
+                && !std::mem::replace(&mut is_ready, true)
+            {
                 writer.push(&format!("event: ready\ndata: {{\"topic\":\"{topic}\"}}\n\n"));
             }
             writer.flush().await;
@@ -108,8 +153,11 @@ impl StateStream<'_> {
                 writer.flush().await;
             }
             drop(writer);
-            let bytes =
-                batch.changes.iter().map(|(_, record)| payload::size_of_record(record)).sum();
+            let bytes = batch
+                .changes
+                .iter()
+                .map(|change| payload::size_of_record(&change.copy.record))
+                .sum();
             let is_at_end = batch.is_at_end;
             drop((batch, events));
             if bytes > 0 {
@@ -135,61 +183,77 @@ impl StateStream<'_> {
             if current != generation {
                 return Err(CursorExpired);
             }
-            cursor.read(keys, |entry| {
-                if query.matches(entry) {
+            let began_at = cursor.began_at();
+            let is_at_end = cursor.read(keys, &query.selection, |state| {
+                for entry in state.updates() {
                     bytes += entry.size() + EVENT_OVERHEAD_BYTES;
-                    changes.push((entry.change, views::record_of(&view.topic.name, entry)));
+                    let copy = ViewRecord::of(&view.topic.name, entry);
+                    changes.push(KeyChange {
+                        number: entry.change,
+                        is_identified_by_text: entry.identifying_text().is_some(),
+                        is_news: state.last_change() > began_at,
+                        copy,
+                    });
                 }
                 bytes < PIECE_BYTES
-            })
+            })?;
+            Ok(ChangeBatch { changes, last_change: keys.last_change(), is_at_end })
         });
-        let is_at_end = read.ok()?.ok()?;
-        Some(ChangeBatch { changes, is_at_end })
+        read.ok()?.ok()
     }
 
     /// Encodes a batch of changes as events for the caller. Each event comes with the `event:` line that precedes it.
     async fn encode(
         &mut self,
         batch: &ChangeBatch,
-        cursor: &ChangeCursor,
         generation: u64,
     ) -> HttpResult<Vec<(&'static str, RecordEvent)>> {
         let format = self.source.format;
         let is_cached = |change: u64| self.recent.get(&(generation, change, format)).is_some();
-        let uncached = batch.changes.iter().filter(|(change, _)| !is_cached(*change));
+        let uncached = batch.changes.iter().filter(|change| !is_cached(change.number));
         let is_long = format.is_filtered && !batch.changes.is_empty()
-            || payload::is_long_work(uncached.map(|(_, record)| record), format.uses_schemas());
+            || payload::is_long_work(
+                uncached.map(|change| &change.copy.record),
+                format.uses_schemas(),
+            );
         let work = self.call.work(is_long)?;
-        work.run(self.encode_in_turn(&work, batch, cursor, generation)).await
+        work.run(self.encode_in_turn(&work, batch, generation)).await
     }
 
     async fn encode_in_turn(
         &mut self,
         work: &HttpWork,
         batch: &ChangeBatch,
-        cursor: &ChangeCursor,
         generation: u64,
     ) -> HttpResult<Vec<(&'static str, RecordEvent)>> {
         let format = self.source.format;
         let maker = EventBuilder::new(self.node, format)?;
         let mut events = Vec::new();
-        for (change, record) in &batch.changes {
-            let id = (generation, *change, format);
-            let is_news = cursor.may_know_key_of(*change);
+        for &KeyChange { number, is_news, is_identified_by_text, ref copy } in &batch.changes {
+            let id = (generation, number, format);
+            let key = if is_identified_by_text {
+                copy.key_text.as_bytes()
+            } else {
+                copy.record.key.as_deref().unwrap_or_default()
+            };
             let shared = match self.recent.get(&id) {
                 Some(event) => event,
-                None => maker.make_counted(work, record).await?,
+                None => maker.make_counted(work, copy).await?,
             };
             if is_news {
                 self.recent.insert(id, &shared);
             }
             let event = shared.for_caller(self.node, &self.call.caller);
-            if record.value.is_none() {
-                events.push((GONE, event.clone()));
+            if copy.record.value.is_none() {
+                if self.sent.remove(key) {
+                    events.push((GONE, event.clone()));
+                }
             } else if event.passes(self.source.filter.as_mut())? {
+                self.sent.insert(key, &self.node.memory);
                 events.push(("", event.clone()));
-            } else if is_news {
-                let tombstone = ConsumedRecord { value: None, ..record.clone() };
+            } else if is_news && self.sent.remove(key) {
+                let mut tombstone = copy.clone();
+                tombstone.record.value = None;
                 let shared = maker.make_counted(work, &tombstone).await?;
                 events.push((GONE, shared.for_caller(self.node, &self.call.caller).clone()));
             }
@@ -199,6 +263,8 @@ impl StateStream<'_> {
     }
 }
 
+/// The event `unmatched` would otherwise follow each change that the filter cannot judge.
+const COUNTS_INTERVAL: Duration = Duration::from_secs(1);
 const GONE: &str = "event: gone\n";
 /// The text of an event beside key, value and headers, roughly.
 const EVENT_OVERHEAD_BYTES: usize = 128;

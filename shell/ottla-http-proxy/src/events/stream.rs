@@ -10,10 +10,11 @@ use std::sync::Arc;
 use ottla_client::TopicPartition;
 use ottla_env::Env;
 use ottla_http::call::HttpCall;
-use ottla_http::error::HttpResult;
+use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::started::StartedNode;
 use ottla_http::work::{HttpWork, WorkOwner};
 use ottla_http_records::topics::{self, FoundTopic};
+use ottla_http_records::{leadership, views};
 use ottla_protocol::acl::{AclOperation, AclResourceType};
 use serde_json::json;
 use tokio::sync::watch;
@@ -88,10 +89,30 @@ impl EventStream {
         for (partition, to) in std::mem::take(&mut self.truncated) {
             self.send_gap(partition, to, output).await;
         }
+        let wants_state = start::wants_state(&self.call);
+        if wants_state {
+            let mut writer = output.lock().await;
+            writer.push(&format!(
+                "event: uncompacted\ndata: {}\n\n",
+                json!({"topic": self.topic.name.as_str()})
+            ));
+            writer.flush().await;
+        }
         let mut next = None;
         loop {
             self.call.check_login()?;
             self.call.require(AclOperation::Read, AclResourceType::Topic, &self.topic.name)?;
+            leadership::require_current_metadata(&self.node)?;
+            // A restore turns compaction on only at its end. A caller that has connected before must still get the state.
+            if wants_state && views::is_compacted(&self.node, &self.topic) {
+                return Err(HttpError::new(
+                    503,
+                    format!(
+                        "topic \"{}\" is compacted now; connect again for its state",
+                        self.topic.name
+                    ),
+                ));
+            }
             self.changes.mark_unchanged();
             match tail.read(&mut next, PIECE_BYTES, |floors| self.covers(floors))? {
                 TailRead::Events(events) => {

@@ -12,6 +12,7 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::memory::HeldMemory;
 use ottla_http::started::StartedNode;
 use ottla_http::work::WorkOwner;
+use ottla_http_records::leadership::TopicLeaders;
 use ottla_http_records::topics::{self, FoundTopic};
 use ottla_protocol::Uuid;
 use parking_lot::{Mutex, RwLock};
@@ -198,10 +199,11 @@ impl TailReader {
         let all = |count: i32| (0..count).map(|index| TopicPartition::new(&name, index));
         let wanted: Vec<_> =
             all(self.topic.partitions).map(|one| (one, OffsetSpec::Latest)).collect();
+        let mut leaders = TopicLeaders::new(&node, &name);
         client.forget(&name);
         let ends =
             Admin::new(client.clone()).list_offsets(&wanted, Isolation::ReadCommitted).await?;
-        let mut consumer = Consumer::new(client, reader_options());
+        let mut consumer = Consumer::new(client.clone(), reader_options());
         consumer.assign(all(self.topic.partitions));
         ends.iter().try_for_each(|(partition, end)| consumer.seek(partition, end.offset))?;
         tail.0.write().floors =
@@ -218,6 +220,7 @@ impl TailReader {
                 added.try_for_each(|partition| consumer.seek(&partition, 0))?;
                 self.topic.partitions = count;
             }
+            leaders.redirect(&node, &client, &mut consumer)?;
             let events = source.next(&mut consumer, POLL_MAX).await?;
             let now = node.env.now();
             let streams = self.wake.receiver_count();

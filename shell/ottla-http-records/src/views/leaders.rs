@@ -24,6 +24,7 @@ use ottla_protocol::messages::offset_for_leader_epoch_request::{
 use super::progress::{PartitionProgress, Round};
 use super::registry::ViewRegistry;
 use super::topic_view::TopicView;
+use crate::leadership::TopicLeaders;
 use crate::topics;
 
 /// The reason why a view stops following its topic: it must be rebuilt from the beginning, or it must end.
@@ -63,8 +64,9 @@ impl LeaderWatch<'_> {
         let env = &self.node.env;
         let mut answered_at = env.now();
         let mut upkeep_at = env.now();
+        let mut leaders = TopicLeaders::new(self.node, &self.view.topic.name);
         loop {
-            let outcome = env.timeout(ROUND_MAX, self.round()).await;
+            let outcome = env.timeout(ROUND_MAX, self.round_with(&mut leaders)).await;
             let cause = match outcome.unwrap_or_else(|_| Err(self.timeout_failure())) {
                 Ok(()) => None,
                 Err(RoundFailure::Unanswered(cause)) => Some(cause),
@@ -92,6 +94,37 @@ impl LeaderWatch<'_> {
         }
     }
 
+    /// Runs a round, and gives it up when the node's metadata has a new leader.
+    async fn round_with(&self, leaders: &mut TopicLeaders) -> Result<(), RoundFailure> {
+        let change = async {
+            while !leaders.update(self.node) {
+                self.node.env.sleep(RETRY_PAUSE).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = change => Err(self.timeout_failure()),
+            outcome = self.round() => outcome,
+        }
+    }
+
+    /// Fails unless the client has asked the leaders that the node's metadata names.
+    fn check_leaders(&self) -> Result<(), RoundFailure> {
+        let name = &self.view.topic.name;
+        let asked = self.admin.client().cluster();
+        let image = self.node.gateway.image();
+        let mut partitions =
+            image.topics.get(name).into_iter().flat_map(|topic| topic.partitions.iter());
+        match partitions.find(|(index, known)| {
+            asked.leader(name, **index).is_none_or(|(leader, _)| leader != known.leader)
+        }) {
+            Some((index, _)) => Err(RoundFailure::Unanswered(format!(
+                "the leader of partition {index} is changing"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     async fn round(&self) -> Result<(), RoundFailure> {
         let number = self.view.last_round.fetch_add(1, SeqCst) + 1;
         let began_at = self.node.env.now();
@@ -102,6 +135,7 @@ impl LeaderWatch<'_> {
             self.list(count, OffsetSpec::Earliest, Isolation::ReadUncommitted),
             self.list(count, OffsetSpec::Latest, Isolation::ReadUncommitted),
         )?;
+        self.check_leaders()?;
         let known = self.view.state.read().progress.partitions.clone();
         for (index, (own, end)) in known.iter().zip(&ends).enumerate() {
             if own.leader_epoch != end.leader_epoch {

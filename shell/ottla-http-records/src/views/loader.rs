@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_broker::callers::HttpCaller;
-use ottla_client::{Admin, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicPartition};
+use ottla_client::{
+    Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicPartition,
+};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_http::error::HttpError;
@@ -18,9 +20,11 @@ use ottla_http::work::{self, WorkOwner};
 use ottla_protocol::ErrorCode;
 use ottla_view::NewRecord;
 
+use super::key_decoder::{DecodedKey, KeyDecoder};
 use super::leaders::{Interruption, LeaderWatch};
 use super::registry::{FETCH_BYTES, ViewRegistry};
 use super::topic_view::{TopicView, ViewState};
+use crate::leadership::TopicLeaders;
 use crate::reading::{self, PollFault};
 use crate::topics;
 
@@ -45,7 +49,9 @@ async fn load_repeatedly(
     registry: &ViewRegistry,
     view: &TopicView,
 ) -> HttpError {
+    let mut decoder = KeyDecoder::new(node, &view.topic);
     loop {
+        let known_leaders = TopicLeaders::new(node, &view.topic.name);
         let client = node.client(&HttpCaller::view_reader());
         client.forget(&view.topic.name);
         let leaders = LeaderWatch { node, registry, view, admin: Admin::new(client.clone()) };
@@ -53,9 +59,13 @@ async fn load_repeatedly(
             node,
             registry,
             view,
-            consumer: Consumer::new(client, consumer_options()),
+            consumer: Consumer::new(client.clone(), consumer_options()),
+            client,
+            leaders: known_leaders,
+            decoder,
+            first_pass_ends: Vec::new(),
             partitions: Vec::new(),
-            reserved_bytes: 0,
+            reserved: (0, false),
             blocked_since: None,
         };
         let Err(interruption) = tokio::select! {
@@ -69,6 +79,7 @@ async fn load_repeatedly(
                 tracing::info!("loading the keys of topic {} again: {cause}", view.topic.name);
             }
         }
+        decoder = loader.decoder;
         view.clear();
         node.env.sleep(RELOAD_PAUSE).await;
     }
@@ -78,9 +89,15 @@ struct Loader<'a> {
     node: &'a StartedNode,
     registry: &'a ViewRegistry,
     view: &'a TopicView,
+    client: Client<OsEnv>,
     consumer: Consumer<OsEnv>,
+    leaders: TopicLeaders,
+    decoder: KeyDecoder<'a>,
+    /// The position in each partition at which the load began its second pass, if it needed one.
+    first_pass_ends: Vec<i64>,
     partitions: Vec<TopicPartition>,
-    reserved_bytes: usize,
+    /// The bytes of the view, and whether it was loaded, when the registry was last told.
+    reserved: (usize, bool),
     /// The time since which the view has been unable to read its next records, or to get memory for them.
     blocked_since: Option<MonoTime>,
 }
@@ -90,10 +107,19 @@ impl Loader<'_> {
         self.wait_for(|state| !state.progress.partitions.is_empty()).await;
         loop {
             self.assign_new_partitions().map_err(interruption_of)?;
+            self.leaders
+                .redirect(self.node, &self.client, &mut self.consumer)
+                .map_err(interruption_of)?;
+            if self.decoder.has_new_schema().await {
+                return Err(Interruption::Reload(
+                    "the registry has got a schema of its keys".to_owned(),
+                ));
+            }
             let mut fault = match self.poll().await {
                 Ok(records) => {
                     self.wait_for_epochs(&records).await;
-                    work::aside(records.len() > QUICK_RECORDS_MAX, || self.apply(&records))?;
+                    let keys = self.decode_keys(&records).await?;
+                    work::aside(records.len() > QUICK_RECORDS_MAX, || self.apply(&records, &keys))?;
                     reading::check_readable(&self.consumer).err()
                 }
                 Err(PollFault::Client(error))
@@ -159,7 +185,45 @@ impl Loader<'_> {
         }
     }
 
-    fn apply(&self, records: &[ConsumedRecord]) -> Result<(), Interruption> {
+    async fn decode_keys(
+        &mut self,
+        records: &[ConsumedRecord],
+    ) -> Result<Vec<DecodedKey>, Interruption> {
+        loop {
+            match self.decoder.decode(records).await {
+                Ok(keys) => {
+                    return keys.ok_or_else(|| {
+                        Interruption::Reload(
+                            "its keys are of another kind than the first ones seemed".to_owned(),
+                        )
+                    });
+                }
+                Err(error) => self.note_fault(Some(HttpError::new(503, error.message))).await?,
+            }
+        }
+    }
+
+    /// Continues the load with a pass over the tombstones, if [`ottla_view::KeyView::has_forgotten`] asks for one.
+    fn begin_second_pass(&mut self, state: &mut ViewState) -> ottla_client::Result<()> {
+        if self.first_pass_ends.is_empty()
+            && self.partitions.len() > 1
+            && state.keys.has_forgotten()
+        {
+            for (partition, own) in self.partitions.iter().zip(&mut state.progress.partitions) {
+                self.first_pass_ends.push(own.position);
+                own.load_end = own.position;
+                own.position = own.log_start_offset;
+                self.consumer.seek(partition, own.position)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        records: &[ConsumedRecord],
+        keys: &[DecodedKey],
+    ) -> Result<(), Interruption> {
         let mut guard = self.view.state.write();
         let state = &mut *guard;
         if let Some(error) = &state.end {
@@ -168,7 +232,7 @@ impl Loader<'_> {
         let last_change = state.keys.last_change();
         let before = (state.progress.is_loaded(), state.progress.completed_round);
         let mut counts = vec![0; self.partitions.len()];
-        for record in records {
+        for (record, decoded) in records.iter().zip(keys) {
             let &ConsumedRecord { partition, offset, timestamp, leader_epoch, .. } = record;
             let own = &mut state.progress.partitions[partition as usize];
             // Leader epochs never fall within one log, so a lower epoch means that the log was replaced. The first read of the
@@ -186,7 +250,21 @@ impl Loader<'_> {
             let headers = &Vec::from_iter(headers);
             // Retention may have removed the record since it was fetched.
             let value = if offset < own.log_start_offset { None } else { record.value.as_deref() };
-            state.keys.apply(&NewRecord { partition, offset, timestamp, key, value, headers });
+            let record = NewRecord {
+                partition,
+                offset,
+                timestamp,
+                key,
+                key_text: decoded.text.as_deref(),
+                is_identified_by_text: decoded.has_own_schema,
+                value,
+                headers,
+            };
+            if self.first_pass_ends.get(partition as usize).is_none_or(|end| offset >= *end) {
+                state.keys.apply(&record);
+            } else if value.is_none() {
+                state.keys.reapply_tombstone(&record);
+            }
         }
         for (index, partition) in self.partitions.iter().enumerate() {
             if let Some(position) = self.consumer.position(partition) {
@@ -201,6 +279,9 @@ impl Loader<'_> {
             return Err(Interruption::Reload(
                 "it has lagged for longer than delete.retention.ms".to_owned(),
             ));
+        }
+        if !before.0 && state.progress.is_loaded() {
+            self.begin_second_pass(state).map_err(interruption_of)?;
         }
         state.progress.complete_rounds();
         let has_progressed = before != (state.progress.is_loaded(), state.progress.completed_round);
@@ -225,14 +306,15 @@ impl Loader<'_> {
     /// for HTTP at the moment, so that the caller can try again.
     fn reserve_memory(&mut self) -> Result<Option<HttpError>, Interruption> {
         let bytes = FETCH_BYTES + self.view.state.read().keys.memory_bytes();
-        if bytes == self.reserved_bytes {
+        let is_loaded = self.view.state.read().progress.is_loaded();
+        if (bytes, is_loaded) == self.reserved {
             return Ok(None);
         }
         self.registry.reserve(self.view, bytes, self.node.env.now())?;
         let resized = self.view.state.write().memory.as_mut().map(|memory| memory.resize(bytes));
         let refusal = resized.and_then(Result::err);
         if refusal.is_none() {
-            self.reserved_bytes = bytes;
+            self.reserved = (bytes, is_loaded);
         }
         Ok(refusal)
     }

@@ -95,15 +95,24 @@ impl ViewProgress {
         if !self.partitions.is_empty() && !self.is_loaded() {
             return Some(format!("it is loading, with {} offsets to go", self.offsets_to_load()));
         }
+        if let Some(cause) = self.open_transaction(0) {
+            return Some(format!("{cause}; stale=true reads without them"));
+        }
         let index = self.first_lagging(self.pending.front()?)?;
-        let PartitionProgress { position, last_stable_offset, .. } = self.partitions[index];
-        Some(if position == last_stable_offset {
-            format!(
-                "a transaction is open at offset {position} of partition {index}, and hides the later records; stale=true reads \
-                 without them"
-            )
-        } else {
-            format!("it has read partition {index} only up to offset {position}")
+        Some(format!(
+            "it has read partition {index} only up to offset {}",
+            self.partitions[index].position
+        ))
+    }
+
+    /// Describes an open transaction, if nothing else keeps the view from completing this round.
+    pub(super) fn open_transaction(&self, number: u64) -> Option<String> {
+        let round = self.pending.iter().find(|round| round.number >= number)?;
+        let index = self.first_lagging(round)?;
+        let mut partitions = self.partitions.iter().zip(&round.high_watermarks);
+        partitions.all(|(own, end)| own.position >= *end || own.position == own.last_stable_offset).then(|| {
+            let position = self.partitions[index].position;
+            format!("a transaction is open at offset {position} of partition {index}, and hides the later records")
         })
     }
 

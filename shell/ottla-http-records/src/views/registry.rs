@@ -29,8 +29,16 @@ pub(super) struct ViewRegistry {
 struct RegisteredViews {
     /// By the id of the topic.
     views: BTreeMap<Uuid, RegisteredView>,
-    /// The topics that were too large, each with the time of the next attempt. Otherwise each request would read the topic again.
-    refused: BTreeMap<Uuid, (HttpError, MonoTime)>,
+    /// The topics that were too large. Otherwise each request would read the topic again.
+    refused: BTreeMap<Uuid, RefusedView>,
+}
+
+struct RefusedView {
+    error: HttpError,
+    /// The time of the next attempt.
+    until: MonoTime,
+    /// The next attempt comes earlier if the views in use take less memory than this.
+    retry_below_bytes: usize,
 }
 
 struct RegisteredView {
@@ -64,9 +72,13 @@ impl ViewRegistry {
             return Ok((ViewHandle::new(view), false));
         }
         let now = node.env.now();
-        inner.refused.retain(|_, (_, until)| now < *until);
-        if let Some((error, _)) = inner.refused.get(&topic.id) {
-            return Err(error.clone());
+        let in_use = inner.views.values().filter(|one| one.evictable_since(now).is_none());
+        let used_bytes: usize = in_use.map(|one| one.bytes).sum();
+        inner
+            .refused
+            .retain(|_, refused| now < refused.until && used_bytes >= refused.retry_below_bytes);
+        if let Some(refused) = inner.refused.get(&topic.id) {
+            return Err(refused.error.clone());
         }
         let evicted = if inner.views.len() < VIEWS_MAX {
             None
@@ -116,7 +128,11 @@ impl ViewRegistry {
             let id = loading.max_by_key(|(_, one)| one.bytes).map_or(view.topic.id, |(id, _)| *id);
             let refused = inner.views.remove(&id).ok_or_else(evicted_error)?;
             let error = self.too_large(&refused.view, total - refused.bytes);
-            inner.refused.insert(id, (error.clone(), now + REFUSAL_TIME));
+            let retry_below_bytes = self.limit_bytes.saturating_sub(refused.bytes);
+            inner.refused.insert(
+                id,
+                RefusedView { error: error.clone(), until: now + REFUSAL_TIME, retry_below_bytes },
+            );
             drop(inner);
             refused.view.end(error);
         }
@@ -139,7 +155,14 @@ impl ViewRegistry {
             inner.views.remove(&view.topic.id);
             // Remember this error for a while, because a batch that is too large would make a new view fail in the same way.
             if error.status == StatusCode::UNPROCESSABLE_ENTITY {
-                inner.refused.insert(view.topic.id, (error.clone(), now + REFUSAL_TIME));
+                inner.refused.insert(
+                    view.topic.id,
+                    RefusedView {
+                        error: error.clone(),
+                        until: now + REFUSAL_TIME,
+                        retry_below_bytes: 0,
+                    },
+                );
             }
         }
         drop(inner);
@@ -170,13 +193,22 @@ impl RegisteredViews {
         self.views.get_mut(&view.topic.id).filter(|own| std::ptr::eq(&*own.view, view))
     }
 
-    /// Removes the view that was used least recently. One that was used in the last seconds stays: two topics that do not fit
-    /// together would otherwise evict each other at every request.
+    /// Removes the view that was used least recently.
     fn remove_unused(&mut self, now: MonoTime) -> Option<Arc<TopicView>> {
         let unused =
-            self.views.iter().filter_map(|(id, one)| Some((one.view.unused_since()?, *id)));
-        let (_, id) = unused.min().filter(|(since, _)| now.since(*since) >= UNUSED_MIN)?;
+            self.views.iter().filter_map(|(id, one)| Some((one.evictable_since(now)?, *id)));
+        let (_, id) = unused.min()?;
         self.views.remove(&id).map(|one| one.view)
+    }
+}
+
+impl RegisteredView {
+    /// The time since which the view is unused. A load may outlast its request, whose caller will ask again. So it stays for some seconds,
+    /// or two such loads could evict each other for ever.
+    fn evictable_since(&self, now: MonoTime) -> Option<MonoTime> {
+        self.view
+            .unused_since()
+            .filter(|since| self.is_loaded || now.since(*since) >= LOAD_UNUSED_MIN)
     }
 }
 
@@ -186,6 +218,6 @@ fn evicted_error() -> HttpError {
 
 /// The maximum number of views on a node. There is a limit because each view has a connection to each of its leaders.
 const VIEWS_MAX: usize = 256;
-const UNUSED_MIN: Duration = Duration::from_secs(10);
+const LOAD_UNUSED_MIN: Duration = Duration::from_secs(10);
 const IDLE_MAX: Duration = Duration::from_secs(300);
 const REFUSAL_TIME: Duration = Duration::from_secs(60);

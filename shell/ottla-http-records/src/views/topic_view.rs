@@ -24,6 +24,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
 use super::progress::ViewProgress;
+use crate::key_text;
 use crate::topics::FoundTopic;
 
 pub struct TopicView {
@@ -60,12 +61,26 @@ pub(super) struct ViewState {
 pub enum Freshness {
     /// The view must have every write that was acknowledged before the request.
     Fresh,
+    /// Like `Fresh`, but after a short wait the view may lack the records that an open transaction hides.
+    Stable,
     /// The view must have read the topic once, but may lag behind the latest writes.
     Stale,
 }
 
 /// Keeps a view from being evicted.
-pub struct ViewHandle(Arc<TopicView>);
+pub struct ViewHandle {
+    view: Arc<TopicView>,
+    /// The round of ListOffsets that the holder has last waited for.
+    needed_round: u64,
+}
+
+/// A copy of an entry. A deletion becomes a tombstone.
+#[derive(Clone)]
+pub struct ViewRecord {
+    /// The view keeps neither the leader epoch nor the kind of the timestamp.
+    pub record: ConsumedRecord,
+    pub key_text: String,
+}
 
 impl TopicView {
     pub(super) fn new(env: &OsEnv, topic: FoundTopic, memory: HeldMemory) -> TopicView {
@@ -110,33 +125,6 @@ impl TopicView {
         self.changed.subscribe()
     }
 
-    /// # Errors
-    /// If the view ends, or is not that fresh within five seconds.
-    pub async fn wait_until(&self, freshness: Freshness) -> HttpResult<()> {
-        let mut progressed = self.progressed.subscribe();
-        let mut needed_round = 0;
-        if freshness == Freshness::Fresh {
-            needed_round = self.last_round.load(SeqCst) + 1;
-            self.round_wanted.notify_one();
-        }
-        let outcome = || {
-            let state = self.state.read();
-            let is_ready =
-                state.progress.is_loaded() && state.progress.completed_round >= needed_round;
-            state.end.clone().map(Err).or(is_ready.then_some(Ok(())))
-        };
-        let waiting = async {
-            loop {
-                match outcome() {
-                    Some(outcome) => return outcome,
-                    None => drop(progressed.changed().await),
-                }
-            }
-        };
-        let waited = self.env.timeout(WAIT_MAX, waiting).await;
-        waited.unwrap_or_else(|_| Err(self.not_ready(&self.state.read())))
-    }
-
     /// The time since which nobody has used the view. `None` while a request or a stream does.
     pub(super) fn unused_since(&self) -> Option<MonoTime> {
         (self.users.load(SeqCst) == 0).then(|| *self.used_at.lock())
@@ -179,11 +167,53 @@ impl TopicView {
 impl ViewHandle {
     pub(super) fn new(view: &Arc<TopicView>) -> ViewHandle {
         view.users.fetch_add(1, SeqCst);
-        ViewHandle(Arc::clone(view))
+        ViewHandle { view: Arc::clone(view), needed_round: 0 }
     }
 
     pub(super) fn shared(&self) -> Arc<TopicView> {
-        Arc::clone(&self.0)
+        Arc::clone(&self.view)
+    }
+
+    /// # Errors
+    /// If the view ends, or is not that fresh within five seconds.
+    pub async fn wait_until(&mut self, freshness: Freshness) -> HttpResult<()> {
+        let mut progressed = self.progressed.subscribe();
+        if freshness != Freshness::Stale {
+            self.needed_round = self.last_round.load(SeqCst) + 1;
+            self.round_wanted.notify_one();
+        }
+        let began_at = self.env.now();
+        loop {
+            let waited = self.env.now().since(began_at);
+            {
+                let state = self.state.read();
+                let progress = &state.progress;
+                let is_enough = progress.completed_round >= self.needed_round
+                    || freshness == Freshness::Stable
+                        && waited >= TRANSACTION_WAIT
+                        && progress.open_transaction(self.needed_round).is_some();
+                match &state.end {
+                    Some(error) => return Err(error.clone()),
+                    None if is_enough && progress.is_loaded() => return Ok(()),
+                    None if waited >= WAIT_MAX => return Err(self.not_ready(&state)),
+                    None => {}
+                }
+            }
+            let _is_due = self
+                .env
+                .timeout(TRANSACTION_WAIT.min(WAIT_MAX - waited), progressed.changed())
+                .await;
+        }
+    }
+
+    /// After [`Freshness::Stable`], says why the view still lacks records. `None` once it is fresh.
+    pub fn missing_records(&self) -> Option<String> {
+        let progress = &self.state.read().progress;
+        (progress.completed_round < self.needed_round).then(|| {
+            progress
+                .open_transaction(self.needed_round)
+                .unwrap_or_else(|| "the latest records have not arrived yet".to_owned())
+        })
     }
 }
 
@@ -191,7 +221,7 @@ impl Deref for ViewHandle {
     type Target = TopicView;
 
     fn deref(&self) -> &TopicView {
-        &self.0
+        &self.view
     }
 }
 
@@ -202,8 +232,16 @@ impl Drop for ViewHandle {
     }
 }
 
-/// A copy of an entry. A deletion becomes a tombstone. The view keeps neither the leader epoch nor the kind of the timestamp.
-pub fn record_of(topic: &Str, entry: &Entry) -> ConsumedRecord {
+impl ViewRecord {
+    pub fn of(topic: &Str, entry: &Entry) -> ViewRecord {
+        ViewRecord {
+            record: record_of(topic, entry),
+            key_text: key_text::shown(entry.key(), entry.key_text()),
+        }
+    }
+}
+
+fn record_of(topic: &Str, entry: &Entry) -> ConsumedRecord {
     let header = |(name, value): (&[u8], Option<&[u8]>)| {
         (Str::copy_from(&String::from_utf8_lossy(name)), value.map(Bytes::copy_from_slice))
     };
@@ -226,5 +264,7 @@ fn next_generation() -> u64 {
 }
 
 const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Most transactions end within this time.
+const TRANSACTION_WAIT: Duration = Duration::from_millis(500);
 /// Freeing a view with more keys than this takes so long that another thread must take over the network tasks meanwhile.
 const QUICK_DROP_KEYS_MAX: usize = 10_000;

@@ -80,11 +80,29 @@ impl<E: Env> LifecycleDriver<E> {
             unknown_tagged_fields,
         };
         let answer = self.channel.call(request, self.answer_max()).await.ok()?;
-        *self.answered_at.lock() = Some(self.env.now());
+        self.note_answer();
         if has_hung_disk && answer.error_code == 0 && answer.is_fenced {
             self.clients.set_refusing(true);
         }
         Some(answer)
+    }
+
+    /// The metadata comes over another connection than the heartbeats. So after a silence, it counts as outdated until a further heartbeat.
+    fn note_answer(&self) {
+        let was_answered = self.answered_at.lock().is_some();
+        let quorum = self.raft.watch().borrow().clone();
+        if was_answered && !self.hears_controller() {
+            self.is_catching_up.store(true, Ordering::SeqCst);
+        } else if quorum.leader.is_some() && self.metadata.applied() >= quorum.high_watermark {
+            self.is_catching_up.store(false, Ordering::SeqCst);
+        }
+        *self.answered_at.lock() = Some(self.env.now());
+    }
+
+    /// Whether this broker would know if other brokers had taken over its partitions.
+    pub(crate) fn has_current_metadata(&self) -> bool {
+        self.hears_controller() && !self.is_catching_up.load(Ordering::SeqCst)
+            || self.metadata.image().brokers.len() == 1
     }
 
     /// Whether a controller has answered this broker recently. If not, the broker's metadata may be outdated. With the default

@@ -1,13 +1,12 @@
 //! `--last-by-key`: a first pass finds the last record of each key, so that only the keys need to be kept in memory.
 //!
-//! A key lies in several partitions after partitions were added, or if two clients hash it differently. Offsets give no
-//! order between partitions, so the timestamps of the last record in each of them decide. Looking at each partition alone
-//! would show old values, and deleted keys.
+//! [`NewestRecord`] decides about a key that lies in several partitions.
 
 use std::collections::BTreeMap;
 
 use ottla_client::{ConsumedRecord, TopicPartition};
 use ottla_protocol::Str;
+use ottla_view::NewestRecord;
 
 use crate::commands::{CommandResult, Failure};
 
@@ -99,10 +98,13 @@ impl LastOffsets {
                     continue;
                 }
                 self.scattered += u64::from(rivals.len() > 1);
-                let latest = rivals.iter().map(|one| one.timestamp).max();
-                let is_latest = |one: &LastRecord| Some(one.timestamp) == latest;
-                let tied = || rivals.iter().filter(|one| is_latest(one));
-                if tied().count() > 1 && tied().any(|one| one.offset != DELETED) {
+                let newest = NewestRecord::among(
+                    rivals.iter().map(|one| (one.timestamp, one.offset != DELETED)),
+                );
+                let is_latest = |one: &LastRecord| {
+                    newest.is_some_and(|newest| newest.timestamp == one.timestamp)
+                };
+                if newest.is_some_and(|newest| newest.is_tied) {
                     let key = format!("{:.60}", String::from_utf8_lossy(key_of(place)));
                     return Err(Failure::Other(format!(
                         "the key {key:?} lies in several partitions of {topic} with the same timestamp, \

@@ -1,0 +1,157 @@
+//! Finds the text forms of the keys that a view reads. A view is the node's in-memory table of a compacted topic.
+//!
+//! One key alone does not tell whether it is a number: the bytes of some ints are letters, and some longs are valid records of another
+//! topic's key schema. So all keys count as numbers while they have the same size, and one of them can be nothing else.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_client::ConsumedRecord;
+use ottla_env::{Env, MonoTime};
+use ottla_http::error::HttpResult;
+use ottla_http::started::StartedNode;
+use ottla_http::work::WorkOwner;
+
+use crate::finder::{KeySubject, SchemaName};
+use crate::key_text;
+use crate::schemas::RecordSchemas;
+use crate::topics::FoundTopic;
+
+/// It outlasts a reload of its view, so that the new load knows the kind of the keys from the start.
+pub(super) struct KeyDecoder<'a> {
+    node: &'a StartedNode,
+    topic: &'a FoundTopic,
+    kind: KeyKind,
+    /// Whether an earlier key would get another text form if the kind changed.
+    has_ambiguous_key: bool,
+    /// Some of the schemas that keys name, and that the registry has lacked.
+    missing: BTreeSet<SchemaName>,
+    checked_at: MonoTime,
+}
+
+/// What the keys so far say about their topic. It only ever changes to a later variant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum KeyKind {
+    Unknown,
+    SameSize(usize),
+    Numbers(usize),
+    Mixed,
+}
+
+pub(super) struct DecodedKey {
+    /// The result of [`key_text::of_record`].
+    pub(super) text: Option<String>,
+    /// Whether the key has a schema of the subject `TOPIC-key`.
+    pub(super) has_own_schema: bool,
+}
+
+impl<'a> KeyDecoder<'a> {
+    pub(super) fn new(node: &'a StartedNode, topic: &'a FoundTopic) -> KeyDecoder<'a> {
+        KeyDecoder {
+            node,
+            topic,
+            kind: KeyKind::Unknown,
+            has_ambiguous_key: false,
+            missing: BTreeSet::new(),
+            checked_at: node.env.now(),
+        }
+    }
+
+    /// `None` if earlier keys need other text forms, so that the view must be loaded again.
+    pub(super) async fn decode(
+        &mut self,
+        records: &[ConsumedRecord],
+    ) -> HttpResult<Option<Vec<DecodedKey>>> {
+        let mut keys = self.decode_each(records).await?;
+        let had_numbers = matches!(self.kind, KeyKind::Numbers(_));
+        let mut ambiguous = Vec::new();
+        for (record, decoded) in records.iter().zip(&mut keys) {
+            let Some(key) = &record.key else { continue };
+            let is_number =
+                decoded.text.as_ref().is_some_and(|text| key_text::shows_number(key, text));
+            self.kind = match self.kind {
+                _ if decoded.has_own_schema => KeyKind::Mixed,
+                KeyKind::SameSize(size) | KeyKind::Numbers(size) if size != key.len() => {
+                    KeyKind::Mixed
+                }
+                KeyKind::Unknown | KeyKind::SameSize(_) if is_number => KeyKind::Numbers(key.len()),
+                KeyKind::Unknown => KeyKind::SameSize(key.len()),
+                kind => kind,
+            };
+            if !is_number {
+                ambiguous.extend(key_text::number_of(key).map(|number| (decoded, number)));
+            }
+        }
+        let has_numbers = matches!(self.kind, KeyKind::Numbers(_));
+        if had_numbers != has_numbers && std::mem::take(&mut self.has_ambiguous_key) {
+            return Ok(None);
+        }
+        self.has_ambiguous_key |= !ambiguous.is_empty();
+        if has_numbers {
+            ambiguous
+                .into_iter()
+                .for_each(|(decoded, number)| decoded.text = Some(number.to_string()));
+        }
+        Ok(Some(keys))
+    }
+
+    async fn decode_each(&mut self, records: &[ConsumedRecord]) -> HttpResult<Vec<DecodedKey>> {
+        if !records.iter().any(key_text::may_have_schema) {
+            let texts = records.iter().map(|record| key_text::of_bytes(record.key.as_ref()?));
+            return Ok(texts.map(|text| DecodedKey { text, has_own_schema: false }).collect());
+        }
+        let schemas = RecordSchemas::of(self.node)?;
+        let work = self.node.workers.work(&WorkOwner::Topic(self.topic.id), true);
+        let decoding = async {
+            let mut keys = Vec::with_capacity(records.len());
+            for record in records {
+                let mut key = DecodedKey {
+                    text: key_text::of_record(&schemas, record).await?,
+                    has_own_schema: false,
+                };
+                if let Some(id) = key_text::schema_id(record) {
+                    let subject = schemas.finder.key_subject(id, &self.topic.name).await?;
+                    key.has_own_schema = subject == KeySubject::Own;
+                    if subject == KeySubject::Unknown && self.missing.len() < MISSING_MAX {
+                        self.missing.insert(SchemaName::Id(id, true));
+                    }
+                }
+                keys.push(key);
+                work.yield_if_due().await;
+            }
+            Ok(keys)
+        };
+        let keys = work.run(decoding).await;
+        self.missing
+            .extend(schemas.finder.missing().into_iter().take(MISSING_MAX - self.missing.len()));
+        keys
+    }
+
+    /// Whether a schema has come after its records, as in an import. The view must then be loaded again.
+    pub(super) async fn has_new_schema(&mut self) -> bool {
+        let env = &self.node.env;
+        if self.missing.is_empty() || env.now().since(self.checked_at) < CHECK_INTERVAL {
+            return false;
+        }
+        self.checked_at = env.now();
+        let Ok(schemas) = RecordSchemas::of(self.node) else { return false };
+        let checking = async {
+            for name in &self.missing {
+                if schemas.finder.find(*name, &self.topic.name).await.is_ok() {
+                    return true;
+                }
+            }
+            false
+        };
+        let is_found = env.timeout(CHECK_MAX, checking).await.unwrap_or(false);
+        if is_found {
+            *self = KeyDecoder::new(self.node, self.topic);
+        }
+        is_found
+    }
+}
+
+const MISSING_MAX: usize = 16;
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// The view reads no records during a check.
+const CHECK_MAX: Duration = Duration::from_millis(200);
