@@ -288,3 +288,33 @@ consoleTest('records: a partition without a leader hides no others', { only: 'th
   await follow(page, 'Partitions')
   await shows(page, '3 out of sync')
 })
+
+consoleTest('records: the last of each key, in pages', async ({ page, cluster, open, check }) => {
+  await cluster.ottla(['topic', 'create', 'accounts', '-c', 'cleanup.policy=compact'])
+  await cluster.fetch('/subjects/accounts-key/versions', { schema: '"string"' })
+  const value = JSON.stringify({
+    name: 'Annabelle',
+    city: 'Wolverhampton',
+    subscription: 'professional',
+    newsletter: true,
+    department: 'purchasing',
+  })
+  await cluster.ottla(
+    ['produce', 'accounts', '--key-schema', '-K', '='],
+    numbers(100, 219)
+      .map(n => `"user${n}"=${value}\n`)
+      .join(''),
+  )
+  const firstKey = page.locator('tbody tr:first-child td:first-child bdi')
+  await open('/console/topics/accounts/keys?prefix=user')
+  for (const [link, key] of [
+    ['Later keys', 'user150'],
+    ['Later keys', 'user200'],
+    ['Earlier keys', 'user150'],
+    ['Earlier keys', 'user100'],
+  ]) {
+    await page.getByRole('link', { name: link }).click()
+    await hasTexts(firstKey, [key])
+  }
+  await check()
+})

@@ -111,7 +111,7 @@ impl ChangeCursor {
             let entry = &view.log[position];
             let is_wanted = match entry.state {
                 EntryState::Current => scan_end.is_none(),
-                EntryState::Tombstone | EntryState::Expired => true,
+                EntryState::Deletion => true,
                 EntryState::Obsolete => false,
             };
             self.taken_while_lagging += usize::from(is_wanted);

@@ -40,9 +40,8 @@ pub struct Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EntryState {
     Current,
-    Tombstone,
-    /// Retention has removed the record. Unlike a tombstone, that does not delete the key in other partitions.
-    Expired,
+    /// A tombstone, or a record that retention has removed. Both hide the older records of their key in other partitions.
+    Deletion,
     /// The entry was replaced or removed. Its bytes are freed, and it only keeps its position in the view's list of changes.
     Obsolete,
 }
@@ -78,7 +77,7 @@ impl Entry {
             partition: record.partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            state: if record.value.is_some() { EntryState::Current } else { EntryState::Tombstone },
+            state: if record.value.is_some() { EntryState::Current } else { EntryState::Deletion },
             text_role: match text {
                 None => TextRole::Absent,
                 Some(_) if record.is_identified_by_text => TextRole::Identity,
@@ -111,7 +110,7 @@ impl Entry {
     }
 
     pub(crate) fn is_deletion(&self) -> bool {
-        matches!(self.state, EntryState::Tombstone | EntryState::Expired)
+        self.state == EntryState::Deletion
     }
 
     /// `None` if the key was deleted.

@@ -4,7 +4,7 @@
 //! partitions, so the timestamps of the last record in each of them decide, and a tombstone counts. Otherwise readers would get old
 //! values and deleted keys.
 
-use crate::entry::{Entry, EntryState};
+use crate::entry::Entry;
 
 /// The newest among the last records that one key has in its partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,9 +37,9 @@ impl<'a> KeyState<'a> {
         // A key that was written with several schemas can have several entries in one partition.
         entries.sort_unstable_by_key(|entry| (entry.partition, std::cmp::Reverse(entry.offset)));
         entries.dedup_by_key(|entry| entry.partition);
-        let records = entries.iter().filter(|entry| entry.state != EntryState::Expired);
-        let newest =
-            NewestRecord::among(records.map(|entry| (entry.timestamp, entry.value().is_some())));
+        let newest = NewestRecord::among(
+            entries.iter().map(|entry| (entry.timestamp, entry.value().is_some())),
+        );
         KeyState { entries, newest }
     }
 

@@ -29,7 +29,7 @@ impl KeyView {
     pub fn apply(&mut self, record: &NewRecord<'_>) {
         match record.value {
             Some(_) => self.insert(Entry::new(self.last_change + 1, record)),
-            None => self.delete(record, EntryState::Tombstone),
+            None => self.delete(record),
         }
         self.tidy();
     }
@@ -57,12 +57,9 @@ impl KeyView {
     pub fn expire(&mut self, log_start_offset: impl Fn(i32) -> i64) {
         for position in 0..self.log.len() {
             let entry = &self.log[position];
-            let is_relevant = || match entry.state {
-                EntryState::Current => true,
-                EntryState::Tombstone => self.has_any_value(entry),
-                EntryState::Expired | EntryState::Obsolete => false,
-            };
-            if entry.offset < log_start_offset(entry.partition) && is_relevant() {
+            if entry.offset < log_start_offset(entry.partition)
+                && entry.state == EntryState::Current
+            {
                 let Entry { partition, offset, timestamp, .. } = *entry;
                 let key = &entry.key().to_vec();
                 let record = NewRecord {
@@ -75,7 +72,7 @@ impl KeyView {
                     value: None,
                     headers: &[],
                 };
-                self.delete(&record, EntryState::Expired);
+                self.delete(&record);
             }
         }
         self.tidy();
@@ -126,9 +123,9 @@ impl KeyView {
         self.entries_of(entry).any(|entry| entry.value().is_some())
     }
 
-    fn delete(&mut self, record: &NewRecord<'_>, state: EntryState) {
+    fn delete(&mut self, record: &NewRecord<'_>) {
         let known = self.positions_of_bytes(record.key).map(|position| &self.log[position]);
-        let mut entry = match known.max_by_key(|entry| entry.partition == record.partition) {
+        let entry = match known.max_by_key(|entry| entry.partition == record.partition) {
             None => Entry::new(self.last_change + 1, record),
             // A header may name the schema of the key. The deletion keeps the headers, so that readers decode the key as they did before.
             Some(deleted) => {
@@ -141,7 +138,6 @@ impl KeyView {
                 Entry::new(self.last_change + 1, &record)
             }
         };
-        entry.state = state;
         self.deletion_bytes += deletion_bytes(&entry);
         self.insert(entry);
     }

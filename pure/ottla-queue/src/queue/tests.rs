@@ -141,6 +141,9 @@ impl TestQueue {
                     let (mut reading, reads) =
                         self.complete(self.queue.begin_reading(wanted, self.max_bytes, true));
                     self.reads += reads;
+                    if rules.reorders() {
+                        reading.decompress();
+                    }
                     if examines {
                         reading.examine_wanted(&rules);
                     }

@@ -68,7 +68,8 @@ impl SchemaGraph {
         let mut pending = VecDeque::from([(root, resolver, draft)]);
         let mut nodes = Vec::new();
         while let Some((value, resolver, draft)) = pending.pop_front() {
-            let Subschema { checks, has_default, below } = Subschema::read(value, draft)?;
+            let Subschema { checks, has_default, has_format, below } =
+                Subschema::read(value, draft)?;
             let mut children = Vec::new();
             for (keyword, key, child) in below.into_iter().flat_map(|(keyword, all)| {
                 all.into_iter().map(move |(key, child)| (keyword, key, child))
@@ -88,7 +89,7 @@ impl SchemaGraph {
                     resolver.lookup(reference).map_err(unresolved)?.into_inner(),
                 ));
             }
-            let mut node = Subschema { checks, has_default, below: BTreeMap::new() };
+            let mut node = Subschema { checks, has_default, has_format, below: BTreeMap::new() };
             for (keyword, key, child) in children {
                 let next = positions.len();
                 let position = *positions.entry(std::ptr::from_ref(child.0)).or_insert(next);

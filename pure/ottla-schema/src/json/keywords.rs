@@ -13,6 +13,7 @@ pub(super) struct Subschema<T = usize> {
     /// Keywords whose value is no schema. `const` counts as an `enum`, and the schema `false` has an empty one.
     pub(super) checks: Map<String, Value>,
     pub(super) has_default: bool,
+    pub(super) has_format: bool,
     pub(super) below: BTreeMap<&'static str, BTreeMap<SubschemaKey, T>>,
 }
 
@@ -42,6 +43,7 @@ impl<'a> Subschema<&'a Value> {
     pub(super) fn read(value: &'a Value, draft: Draft) -> Result<Self, SchemaError> {
         let mut this = Self {
             checks: Map::new(),
+            has_format: false,
             has_default: value.get("default").is_some(),
             below: BTreeMap::new(),
         };
@@ -53,6 +55,7 @@ impl<'a> Subschema<&'a Value> {
                 if members.contains_key("$ref")
                     && matches!(draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7) => {}
             Value::Object(members) => {
+                this.has_format = members.contains_key("format");
                 this.read_checks(members);
                 this.read_below(members)?;
             }

@@ -50,7 +50,8 @@ impl JsonSchema {
         let is_limited =
             |keyword: &&str| nodes.iter().any(|node| listed(node, keyword).next().is_some());
         let is_free_text = kind == FieldKind::Text
-            && !["enum", "const", "format", "pattern", "minLength"].iter().any(is_limited);
+            && !nodes.iter().any(|node| node.has_format)
+            && !["enum", "pattern", "minLength"].iter().any(is_limited);
         Some(FieldOutline { kind, when_empty, is_free_text })
     }
 

@@ -372,11 +372,17 @@ impl FilterCompiler<'_> {
             )?;
         }
         // The conversion drops the fraction anyway, and a double would round the quotient of large integers.
-        if let ("int" | "uint", [IdedExpr { expr: Expr::Call(inner), .. }]) =
-            (name, &mut call.args[..])
+        let mut quotient =
+            if matches!(name, "int" | "uint") { call.args.first_mut() } else { None };
+        while let Some(IdedExpr { expr: Expr::Call(inner), .. }) = quotient
             && inner.func_name == functions::RATIO
         {
             inner.func_name = functions::name_of(operators::DIVIDE);
+            let has_integer_divisor = matches!(
+                inner.args[..],
+                [_, IdedExpr { expr: Expr::Literal(LiteralValue::Int(_)), .. }]
+            );
+            quotient = if has_integer_divisor { inner.args.first_mut() } else { None };
         }
         convert_arguments(name, call);
         if is_operator {

@@ -49,12 +49,15 @@ pub(super) const NULL: &str = "@null";
 
 pub(super) const NO_TIME: &str = "write a time as 2026-11-22 or 2026-11-22T18:00:00Z";
 
-/// Numbers that people write for a time: a year, a date such as 20261122, or seconds. As milliseconds, they are a few weeks of 1970.
+/// Numbers that people write for a time: a year, days, 202611, 20261122, seconds, microseconds and nanoseconds. As milliseconds, they
+/// are a few weeks of 1970, or far in the future.
 pub(super) fn is_other_time_unit(number: f64) -> bool {
-    [1900.0..2200.0, 19e6..22e6, 9e8..5e9].iter().any(|range| range.contains(&number))
+    [1900.0..2200.0, 1e4..5e4, 19e4..22e4, 19e6..22e6, 9e8..5e9, 9e14..5e15, 9e17..5e18]
+        .iter()
+        .any(|range| range.contains(&number))
 }
 
-pub(super) const NO_MILLISECONDS: &str = "a time counts milliseconds since 1970; multiply seconds by 1000, or write timestamp(\"2026-11-22\")";
+pub(super) const NO_MILLISECONDS: &str = "a time counts milliseconds since 1970, and this number seems to have another unit; convert it, or write timestamp(\"2026-11-22\")";
 
 type Arguments<'b, 'v> = Vec<CowVal<'b, 'v>>;
 type FunctionOutcome<'b, 'v> = Result<CowVal<'b, 'v>, ExecutionError>;

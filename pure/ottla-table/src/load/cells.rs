@@ -185,7 +185,7 @@ impl CellRules {
     }
 
     /// Normalizes a number: it gets a decimal point and no thousands separators. `None` if the cell is not a number.
-    fn number<'a>(&self, cell: &'a str) -> Result<Option<Cow<'a, str>>, String> {
+    pub(super) fn number<'a>(&self, cell: &'a str) -> Result<Option<Cow<'a, str>>, String> {
         let point = || digits_of(cell, '.', ',');
         let comma = || digits_of(cell, ',', '.');
         let is_ambiguous = match self.decimal {

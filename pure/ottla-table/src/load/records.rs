@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_schema::{EmptyField, FieldKind, SchemaFields, calendar, framing};
 use serde_json::Value;
 
+use super::cells::CellRules;
 use super::layout::SampleRow;
 use super::objects::{self, PATH_DEPTH_MAX};
 use super::options::{FileLayout, LoadOptions};
@@ -35,6 +36,8 @@ pub(super) struct RecordShape {
     text_columns: BTreeSet<usize>,
     /// Whether a text has no quotes, which shows that another program has saved the file.
     has_lost_quotes: bool,
+    /// The columns of fields, and of a whole key or value that has a schema.
+    field_columns: BTreeSet<usize>,
 }
 
 /// A field, with the fields in it. Some records may have an object where others have a text.
@@ -52,6 +55,8 @@ struct PathNode {
 struct ExportRow<'a> {
     row: &'a CsvRow<'a>,
     exact: BTreeMap<String, &'a str>,
+    /// The numbers that a spreadsheet has written in its own way, by their columns.
+    numbers: BTreeMap<usize, String>,
 }
 
 const PARTS: [&str; 2] = ["key", "value"];
@@ -66,16 +71,16 @@ impl RecordShape {
         schemas: LoadSchemas<'_>,
         sample: &[SampleRow],
     ) -> Result<Option<RecordShape>, String> {
+        let is_demanded = options.layout == Some(FileLayout::Export);
         let is_for_table = options.key_field.is_some()
             || !(options.types.is_empty()
                 && options.text_fields.is_empty()
                 && options.null_words.is_empty())
-            || options.decimal.is_some()
+            || options.decimal.is_some() && !is_demanded
             || options.dates.is_some();
-        let is_demanded = options.layout == Some(FileLayout::Export);
         if is_demanded && is_for_table {
             return Err(
-                "an export has its own keys and types; only --rename and --drop change its columns"
+                "an export has its own keys and types; only --rename, --drop and --decimal change its columns"
                     .to_owned(),
             );
         }
@@ -93,6 +98,7 @@ impl RecordShape {
             sends_empty_as_null: options.sends_empty_as_null,
             text_columns: BTreeSet::new(),
             has_lost_quotes: false,
+            field_columns: BTreeSet::new(),
         };
         for (at, name) in shape.names.clone().iter().enumerate() {
             let path = path_of(&cell::unguarded(objects::field_name(name, options)));
@@ -139,6 +145,7 @@ impl RecordShape {
                         .map(|(name, member)| (member, [&path[..], &[name.as_str()]].concat())),
                 );
                 let Some(at) = node.column else { continue };
+                self.field_columns.extend((schema.is_some() || !path.is_empty()).then_some(at));
                 let bare = sample
                     .iter()
                     .filter(|row| {
@@ -157,14 +164,21 @@ impl RecordShape {
                         schema.outline(&path).is_some_and(|field| field.kind == FieldKind::Text)
                     }
                     None => texts.any(|cell| {
-                        cell.contains(|letter: char| letter.is_ascii_digit()) && !cell.contains(',')
+                        cell.contains(|letter: char| letter.is_ascii_digit())
+                            && !cell.contains([',', '#'])
+                            && !json::is_number(cell.trim())
                     }),
                 };
                 self.text_columns.extend(is_text.then_some(at));
             }
         }
         // An intact export may have the number of an unknown symbol in the column of an enum.
-        if !self.has_lost_quotes && sample.iter().any(|row| row.quoted.contains(&true)) {
+        let is_needlessly_quoted = |(cell, is_quoted): (&String, &bool)| {
+            *is_quoted && !cell.contains([',', ';', '"', '\n'])
+        };
+        if !self.has_lost_quotes
+            && sample.iter().any(|row| row.cells.iter().zip(&row.quoted).any(is_needlessly_quoted))
+        {
             self.text_columns.clear();
         }
     }
@@ -208,7 +222,7 @@ impl RecordShape {
         self.whole.contains_key("value_format")
     }
 
-    pub(super) fn record(&self, row: &CsvRow<'_>) -> Result<LoadedRow, String> {
+    pub(super) fn record(&self, row: &CsvRow<'_>, rules: &CellRules) -> Result<LoadedRow, String> {
         let named = |name: &str| self.whole.get(name).map_or("", |at| row.cell(*at));
         if let mark @ ("aborted" | "pending") = named("transaction") {
             return Err(format!(
@@ -225,7 +239,7 @@ impl RecordShape {
                 "column {EXACT_COLUMN}: this is no object of JSON; --drop leaves the column out"
             ));
         }
-        let full = ExportRow { row, exact };
+        let full = ExportRow { row, exact, numbers: self.local_numbers(row, rules)? };
         let key = self.part(0, &full)?;
         let is_tombstone =
             full.exact.get("value_text") == Some(&"null") || named("value_format") == "null";
@@ -263,6 +277,31 @@ impl RecordShape {
             partition: partition.transpose()?,
             timestamp: timestamp.transpose()?,
         })
+    }
+
+    /// Reads the numbers of an export that was saved with semicolons, whose decimal mark may be a comma.
+    fn local_numbers(
+        &self,
+        row: &CsvRow<'_>,
+        rules: &CellRules,
+    ) -> Result<BTreeMap<usize, String>, String> {
+        let mut numbers = BTreeMap::new();
+        if self.is_of_console() || rules.decimal.is_none() && !rules.may_group_by_points {
+            return Ok(numbers);
+        }
+        for at in
+            self.field_columns.difference(&self.text_columns).filter(|at| !row.is_quoted(**at))
+        {
+            let refusal = |problem| {
+                format!("column {}: {problem}, with --layout export", quoted(&self.names[*at]))
+            };
+            let number = rules
+                .number(row.cell(*at))
+                .map_err(refusal)?
+                .filter(|number| json::is_number(number));
+            numbers.extend(number.map(|number| (*at, number.into_owned())));
+        }
+        Ok(numbers)
     }
 
     fn part(&self, at: usize, full: &ExportRow<'_>) -> Result<Option<Vec<u8>>, String> {
@@ -317,6 +356,9 @@ impl RecordShape {
             (!full.exact.is_empty()).then(|| full.exact.get(&*cell::unguarded(&self.names[at])));
         if let Some(json) = exact.flatten().filter(|json| cell::shows(written, json)) {
             return Some((*json).to_owned());
+        }
+        if let Some(number) = full.numbers.get(&at) {
+            return Some(number.clone());
         }
         let text = cell::unguarded(written);
         let is_bare = !full.row.is_quoted(at);

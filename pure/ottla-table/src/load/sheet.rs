@@ -272,7 +272,7 @@ impl OpenSheet {
                 self.last_bytes = value.len().min(4096);
                 Ok(Some(LoadedRow::new(row.number, shape.key(row, &self.rules)?, value)))
             }
-            Some(SheetShape::Export(shape)) => shape.record(row).map(Some),
+            Some(SheetShape::Export(shape)) => shape.record(row, &self.rules).map(Some),
             None => Ok(None),
         }
     }

@@ -463,6 +463,14 @@ fn the_files_of_databases_keep_their_empty_texts_and_escapes() {
         values(load_for(b"a,b\n\"\",X\nx,\"\"\n", &csv(), schemas)),
         [r#"{"a":"","b":"X"}"#, r#"{"a":"x","b":null}"#]
     );
+    let german = "value.a;value.b\n1.234;1,5\n";
+    assert!(load(german, csv())[0].contains("depends on the decimal mark"));
+    let options = LoadOptions {
+        layout: Some(FileLayout::Export),
+        decimal: Some(DecimalMark::Comma),
+        ..csv()
+    };
+    assert_eq!(values(load(german, options)), [r#"{"a":1234,"b":1.5}"#]);
     let saved_export = "value.zip,value.n\n01067,1\n50667,2\n";
     assert_eq!(
         values(load(saved_export, csv())),

@@ -142,9 +142,10 @@ fn lists_and_readers_agree_with_a_map() {
             if rng.below(3000) == 0 {
                 let start = offset - 300 - rng.below_i64(2000);
                 view.expire(|partition| if partition == 1 { start } else { 0 });
-                records.values_mut().for_each(|last| {
-                    last.retain(|partition, record| *partition == 0 || record.1 >= start)
-                });
+                records
+                    .values_mut()
+                    .filter_map(|last| last.get_mut(&1))
+                    .for_each(|record| record.2 &= record.1 >= start);
             }
             for (reader, pause) in readers.iter_mut().zip([20, 500, 30_000, 100, 100, 100]) {
                 if rng.below(pause) == 0 && reader.read(&view, 1 + rng.below(100)) && keys < 1000 {

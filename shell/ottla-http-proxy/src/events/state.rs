@@ -7,6 +7,7 @@
 //! from the log, which invalidates all cursors.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ottla_env::Env;
@@ -72,6 +73,7 @@ impl StateSource {
             query.freshness = Freshness::Stable;
         }
         let view = views::open(call.node()?, topic, query.freshness).await?;
+        call.peer.is_watched.store(true, Relaxed);
         Ok(StateSource { view, query, format, filter })
     }
 
@@ -148,7 +150,8 @@ impl StateStream<'_> {
                 writer.push(&format!("event: ready\ndata: {{\"topic\":\"{topic}\"}}\n\n"));
             }
             writer.flush().await;
-            if writer.is_silent() {
+            // Only a write shows whether a client that has closed its side still reads. Until then its view cannot give way.
+            if writer.is_silent() || self.call.peer.has_left.load(Relaxed) {
                 writer.push(":\n\n");
                 writer.flush().await;
             }

@@ -3,7 +3,7 @@
 //! One key alone does not tell whether it is a number: the bytes of some ints are letters, and some longs are valid records of another
 //! topic's key schema. So all keys count as numbers while they have the same size, and one of them can be nothing else.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::ConsumedRecord;
@@ -13,9 +13,9 @@ use ottla_http::started::StartedNode;
 use ottla_http::work::WorkOwner;
 
 use crate::finder::{KeySubject, SchemaName};
-use crate::key_text;
 use crate::schemas::RecordSchemas;
 use crate::topics::FoundTopic;
+use crate::{key_text, payload};
 
 /// It outlasts a reload of its view, so that the new load knows the kind of the keys from the start.
 pub(super) struct KeyDecoder<'a> {
@@ -24,8 +24,9 @@ pub(super) struct KeyDecoder<'a> {
     kind: KeyKind,
     /// Whether an earlier key would get another text form if the kind changed.
     has_ambiguous_key: bool,
-    /// Some of the schemas that keys name, and that the registry has lacked.
-    missing: BTreeSet<SchemaName>,
+    may_skip_registry: bool,
+    /// Some of the schemas that keys name, and that the registry has lacked, each with the last kind of subject that would change its key.
+    missing: BTreeMap<SchemaName, KeySubject>,
     checked_at: MonoTime,
 }
 
@@ -52,7 +53,8 @@ impl<'a> KeyDecoder<'a> {
             topic,
             kind: KeyKind::Unknown,
             has_ambiguous_key: false,
-            missing: BTreeSet::new(),
+            may_skip_registry: true,
+            missing: BTreeMap::new(),
             checked_at: node.env.now(),
         }
     }
@@ -74,7 +76,11 @@ impl<'a> KeyDecoder<'a> {
                 KeyKind::SameSize(size) | KeyKind::Numbers(size) if size != key.len() => {
                     KeyKind::Mixed
                 }
-                KeyKind::Unknown | KeyKind::SameSize(_) if is_number => KeyKind::Numbers(key.len()),
+                KeyKind::Unknown | KeyKind::SameSize(_)
+                    if is_number && !payload::has_no_control_characters(key) =>
+                {
+                    KeyKind::Numbers(key.len())
+                }
                 KeyKind::Unknown => KeyKind::SameSize(key.len()),
                 kind => kind,
             };
@@ -105,26 +111,48 @@ impl<'a> KeyDecoder<'a> {
         let decoding = async {
             let mut keys = Vec::with_capacity(records.len());
             for record in records {
-                let mut key = DecodedKey {
-                    text: key_text::of_record(&schemas, record).await?,
-                    has_own_schema: false,
-                };
-                if let Some(id) = key_text::schema_id(record) {
-                    let subject = schemas.finder.key_subject(id, &self.topic.name).await?;
-                    key.has_own_schema = subject == KeySubject::Own;
-                    if subject == KeySubject::Unknown && self.missing.len() < MISSING_MAX {
-                        self.missing.insert(SchemaName::Id(id, true));
-                    }
-                }
-                keys.push(key);
+                keys.push(self.decode_one(&schemas, record).await?);
                 work.yield_if_due().await;
             }
             Ok(keys)
         };
         let keys = work.run(decoding).await;
-        self.missing
-            .extend(schemas.finder.missing().into_iter().take(MISSING_MAX - self.missing.len()));
+        schemas
+            .finder
+            .missing()
+            .into_iter()
+            .for_each(|name| self.note_missing(name, KeySubject::OfValues));
         keys
+    }
+
+    /// Numbers and UUIDs may begin like a schema id, and must not wait for a registry that is away.
+    async fn decode_one(
+        &mut self,
+        schemas: &RecordSchemas,
+        record: &ConsumedRecord,
+    ) -> HttpResult<DecodedKey> {
+        let key = record.key.as_deref().unwrap_or_default();
+        let plain = || DecodedKey { text: key_text::of_bytes(key), has_own_schema: false };
+        let mut has_own_schema = false;
+        if let Some(id) = key_text::schema_id(record) {
+            if self.may_skip_registry && self.kind == KeyKind::Numbers(key.len()) {
+                self.note_missing(SchemaName::Id(id, true), KeySubject::Own);
+                return Ok(plain());
+            }
+            let subject = schemas.finder.key_subject(id, &self.topic.name).await?;
+            if subject >= KeySubject::Unknown {
+                self.note_missing(SchemaName::Id(id, true), KeySubject::Other);
+                return Ok(plain());
+            }
+            has_own_schema = subject == KeySubject::Own;
+        }
+        Ok(DecodedKey { text: key_text::of_record(schemas, record).await?, has_own_schema })
+    }
+
+    fn note_missing(&mut self, name: SchemaName, subject: KeySubject) {
+        if self.missing.len() < MISSING_MAX {
+            self.missing.entry(name).or_insert(subject);
+        }
     }
 
     /// Whether a schema has come after its records, as in an import. The view must then be loaded again.
@@ -136,8 +164,18 @@ impl<'a> KeyDecoder<'a> {
         self.checked_at = env.now();
         let Ok(schemas) = RecordSchemas::of(self.node) else { return false };
         let checking = async {
-            for name in &self.missing {
-                if schemas.finder.find(*name, &self.topic.name).await.is_ok() {
+            for (name, wanted) in &self.missing {
+                let is_found = match name {
+                    SchemaName::Id(id, _) => schemas
+                        .finder
+                        .key_subject(*id, &self.topic.name)
+                        .await
+                        .is_ok_and(|subject| subject <= *wanted),
+                    SchemaName::Guid(_) => {
+                        schemas.finder.find(*name, &self.topic.name).await.is_ok()
+                    }
+                };
+                if is_found {
                     return true;
                 }
             }
@@ -145,7 +183,9 @@ impl<'a> KeyDecoder<'a> {
         };
         let is_found = env.timeout(CHECK_MAX, checking).await.unwrap_or(false);
         if is_found {
-            *self = KeyDecoder::new(self.node, self.topic);
+            // The new load must ask the registry about each key, or it could miss the same schema again.
+            *self =
+                KeyDecoder { may_skip_registry: false, ..KeyDecoder::new(self.node, self.topic) };
         }
         is_found
     }

@@ -320,3 +320,23 @@ fn dead_letters_copy_what_the_group_asks_for_in_bounded_batches() {
     form.max_bytes = 1000;
     assert_eq!(letters(&form, 2000..2001, Some(&originals))[0].key, Some(large.into()));
 }
+
+#[test]
+fn a_compressed_batch_is_read_once_and_each_job_gets_only_its_record() {
+    let mut bench = TestQueue::new(QueueRules { orders_by_key: true, ..QueueRules::default() });
+    let keys = Vec::from_iter(
+        (0..400_u64).map(|number| number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_string()),
+    );
+    let options = BatchOptions {
+        compression: ottla_protocol::records::Compression::Zstd,
+        ..BatchOptions::default()
+    };
+    bench.produce_as(options, &Vec::from_iter(keys.iter().map(|key| (Some(key.as_str()), None))));
+    for offset in 0..20 {
+        assert_eq!(bench.exactly(ANN, 1), [(offset, offset, 1)]);
+        assert_eq!(BatchHeader::parse(&bench.sent).unwrap().records_count, 1);
+    }
+    assert_eq!(bench.reads, 1);
+    bench.pass(10_000);
+    assert_eq!(bench.queue.ahead_bytes(), 0);
+}
