@@ -56,15 +56,15 @@ def load(node: Node, keys: int) -> str:
     sys.exit("the view does not load")
 
 
-async def reads(node: Node, topic: str) -> str:
+async def reads(node: Node, path: str, last_bytes: bytes) -> str:
     waits: list[float] = []
 
     async def client() -> None:
         reader, writer = await connect(node)
         for _ in range(5000):
             began = time.monotonic()
-            writer.write(f"GET /topics/{topic}/keys/0000000007 HTTP/1.1\r\nhost: localhost\r\n\r\n".encode())
-            assert (await reader.readuntil(b'0000000007"}')).startswith(b"HTTP/1.1 200")
+            writer.write(f"GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n".encode())
+            assert (await reader.readuntil(last_bytes)).startswith(b"HTTP/1.1 200")
             waits.append(time.monotonic() - began)
         writer.close()
 
@@ -101,7 +101,10 @@ def main() -> None:
         print("| measure | goal | result |\n|--|--|--|")
         print(f"| a view of 100,000 keys of 100 bytes | a tenth of the next row | {load(node, 100_000)} |", flush=True)
         print(f"| a view of a million | 3 CPU-seconds, twice its bytes | {load(node, 1_000_000)} |", flush=True)
-        print(f"| fresh reads, {CONNECTIONS} connections | 20,000 a CPU-second, p99 5 ms | {asyncio.run(reads(node, 'keys-1000000'))} |", flush=True)
+        fresh = asyncio.run(reads(node, "/topics/keys-1000000/keys/0000000007", b'0000000007"}'))
+        print(f"| fresh reads, {CONNECTIONS} connections | 20,000 a CPU-second, p99 5 ms | {fresh} |", flush=True)
+        bare = asyncio.run(reads(node, "/healthz", b"alive\n"))
+        print(f"| `/healthz` in the same way | the limit of the row above | {bare} |", flush=True)
         print(f"| a change reaches {STREAMS:,} streams | p99 100 ms | {asyncio.run(streams(node))} |")
 
 

@@ -23,6 +23,8 @@ pub(crate) struct KeyIndex<const BY_TEXT: bool> {
 struct Leaf {
     /// The leaf holds the keys from this one up to the lower bound of the next leaf.
     lower_bound: (Box<[u8]>, Box<[u8]>, i32),
+    /// The first bytes of the lower bound, which save most searches a further miss of the cache.
+    bound_start: u128,
     /// The length of the prefix that both bounds share, and so every key between them. It is zero in the first and the last leaf.
     shared_bytes: usize,
     slots: Vec<Slot>,
@@ -145,8 +147,12 @@ impl<const BY_TEXT: bool> KeyIndex<BY_TEXT> {
 
     fn leaf_of(&self, wanted: SortKey<'_>) -> usize {
         let later_leaves = self.leaves.get(1..).unwrap_or_default();
-        later_leaves.partition_point(|Leaf { lower_bound: bound, .. }| {
-            (&*bound.0, &*bound.1, bound.2) <= wanted
+        let wanted_start = first_bytes(wanted.0);
+        later_leaves.partition_point(|Leaf { lower_bound: bound, bound_start, .. }| {
+            bound_start
+                .cmp(&wanted_start)
+                .then_with(|| (&*bound.0, &*bound.1, bound.2).cmp(&wanted))
+                .is_le()
         })
     }
 
@@ -156,8 +162,12 @@ impl<const BY_TEXT: bool> KeyIndex<BY_TEXT> {
         lower.slots.shrink_to_fit();
         let (sorted, key, partition) = sort_key::<BY_TEXT>(&log[slots[0].position]);
         let shared_bytes = lower.shared_bytes;
-        let upper =
-            Leaf { lower_bound: (sorted.into(), key.into(), partition), shared_bytes, slots };
+        let upper = Leaf {
+            lower_bound: (sorted.into(), key.into(), partition),
+            bound_start: first_bytes(sorted),
+            shared_bytes,
+            slots,
+        };
         self.bound_bytes += upper.bound_bytes();
         self.leaves.insert(number + 1, upper);
         self.update_heads(log, number);
@@ -197,12 +207,24 @@ impl Leaf {
         wanted: SortKey<'_>,
     ) -> Result<usize, usize> {
         let wanted_head = head(wanted.0, self.shared_bytes);
-        self.slots.binary_search_by(|slot| {
+        // The loads of this scan overlap, while a binary search would wait for one cache line after another.
+        let lower =
+            self.slots.iter().step_by(SCAN_STEP).filter(|slot| slot.head < wanted_head).count();
+        let start = lower.saturating_sub(1) * SCAN_STEP;
+        let is_near = self.slots.get(start + SCAN_STEP).is_some_and(|slot| slot.head > wanted_head);
+        let end = if is_near { start + SCAN_STEP } else { self.slots.len() };
+        let found = self.slots[start..end].binary_search_by(|slot| {
             slot.head
                 .cmp(&wanted_head)
                 .then_with(|| sort_key::<BY_TEXT>(&log[slot.position]).cmp(&wanted))
-        })
+        });
+        found.map(|at| start + at).map_err(|at| start + at)
     }
+}
+
+/// The first 16 bytes of a key, padded with zeroes.
+fn first_bytes(key: &[u8]) -> u128 {
+    u128::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
 }
 
 pub(crate) fn sort_key<const BY_TEXT: bool>(entry: &Entry) -> SortKey<'_> {
@@ -218,4 +240,6 @@ fn head(key: &[u8], shared_bytes: usize) -> u32 {
     u32::from_be_bytes(std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0)))
 }
 
+/// The slots in one cache line.
+const SCAN_STEP: usize = 8;
 const LEAF_SLOTS_MAX: usize = 512;

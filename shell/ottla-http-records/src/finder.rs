@@ -186,13 +186,22 @@ impl SchemaFinder {
         let choose = |registry: &Registry| self.choose(registry, &mark);
         let finding = async {
             if let Err(error) = self.registry.read_known(|registry| Ok(choose(registry))).await? {
-                if self.has_caught_up.load(Relaxed) {
-                    return Err(error);
+                // One in 256 random keys begins like a schema id.
+                let is_impossible = match mark.0 {
+                    SchemaName::Id(id, true) => {
+                        self.key_subject(id, &mark.1).await? == KeySubject::Impossible
+                    }
+                    _ => false,
+                };
+                if is_impossible {
+                    return Err(error.into());
                 }
-                self.catch_up().await?;
+                if !self.has_caught_up.load(Relaxed) {
+                    self.catch_up().await?;
+                }
                 self.registry.read_known(|registry| Ok(choose(registry))).await??;
             }
-            self.registry.parsed_version(choose).await
+            HttpResult::Ok(self.registry.parsed_version(choose).await?)
         };
         match finding.await {
             Ok(((_, parsed), owners)) => {
@@ -201,7 +210,7 @@ impl SchemaFinder {
                 recent.insert(0, (mark, (Arc::clone(&parsed), owners.clone())));
                 Ok((parsed, owners))
             }
-            Err(error) => Err(self.unknown.lock().entry(mark).or_insert(error.into()).clone()),
+            Err(error) => Err(self.unknown.lock().entry(mark).or_insert(error).clone()),
         }
     }
 

@@ -69,8 +69,8 @@ pub fn shown(key: &[u8], text: Option<&str>) -> String {
         .unwrap_or_else(|| String::from_utf8_lossy(key).into_owned())
 }
 
-pub fn may_have_schema(record: &ConsumedRecord) -> bool {
-    record.key.as_deref().and_then(framing::schema_id).is_some() || has_schema_header(record)
+pub(crate) fn may_have_schema(record: &ConsumedRecord) -> bool {
+    payload::may_name_schema(record, RecordPart::Key)
 }
 
 /// Whether the key is a Java long. Each long from 2^24 on has the id of some schema in its first bytes, so only a schema for keys counts.

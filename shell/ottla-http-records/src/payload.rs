@@ -166,19 +166,25 @@ pub fn size_of_record(record: &ConsumedRecord) -> usize {
     size(&record.key) + size(&record.value) + headers.sum::<usize>()
 }
 
+/// Whether a key or value may name a schema, by a prefix or by a header.
+pub fn may_name_schema(record: &ConsumedRecord, part: RecordPart) -> bool {
+    let header = if part == RecordPart::Key { framing::KEY_HEADER } else { framing::VALUE_HEADER };
+    bytes_of(record, part).is_some_and(|bytes| framing::schema_id(bytes).is_some())
+        || record.headers.iter().any(|(name, _)| name == header)
+}
+
 /// Whether converting these records to JSON needs a worker slot. With a schema, even a few bytes can take very long.
 pub fn is_long_work<'a>(
     mut records: impl Iterator<Item = &'a ConsumedRecord>,
     uses_schemas: bool,
 ) -> bool {
-    let has_id = |part: &Option<Bytes>| part.as_deref().and_then(framing::schema_id).is_some();
-    let is_guid = |name: &str| name == framing::KEY_HEADER || name == framing::VALUE_HEADER;
     let mut bytes = 0;
     records.any(|one| {
         bytes += size_of_record(one) + TEXT_OVERHEAD_BYTES * (1 + one.headers.len());
-        let has_guid = || one.headers.iter().any(|(name, _)| is_guid(name));
         bytes > SHORT_BYTES_MAX
-            || uses_schemas && (has_id(&one.key) || has_id(&one.value) || has_guid())
+            || uses_schemas
+                && (may_name_schema(one, RecordPart::Key)
+                    || may_name_schema(one, RecordPart::Value))
     })
 }
 

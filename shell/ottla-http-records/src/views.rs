@@ -62,7 +62,12 @@ pub async fn open(
 }
 
 pub fn is_compacted(node: &StartedNode, topic: &FoundTopic) -> bool {
-    topic_setting(node, topic, "cleanup.policy").contains("compact")
+    const KEY: &str = "cleanup.policy";
+    // Each read asks this, and most topics have their own value.
+    match node.gateway.image().configs.topic(&topic.name).get(KEY) {
+        Some(own) => own.contains("compact"),
+        None => topic_setting(node, topic, KEY).contains("compact"),
+    }
 }
 
 fn require_compacted(node: &StartedNode, topic: &FoundTopic) -> HttpResult<()> {

@@ -79,7 +79,7 @@ impl HttpCall {
 
     /// All values of a parameter of the query, decoded.
     pub fn queries(&self, name: &str) -> impl Iterator<Item = String> {
-        let pairs = self.head.uri.query().unwrap_or_default().split('&');
+        let pairs = self.head.uri.query().into_iter().flat_map(|query| query.split('&'));
         let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         pairs.filter(move |(own, _)| *own == name).map(|(_, value)| {
             percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned()
@@ -104,7 +104,9 @@ impl HttpCall {
         match config.as_ref().and_then(|config| config.ottla.http_advertised_url.as_ref()) {
             Some(url) => url.trim_end_matches('/').to_owned(),
             None => {
-                let local = self.peer.local.to_string();
+                let has_host =
+                    self.header(hyper::header::HOST).is_some_and(|host| !host.is_empty());
+                let local = if has_host { String::new() } else { self.peer.local.to_string() };
                 let prefixed = self.head.extensions.get::<base_url::PrefixedPath>();
                 let prefix = prefixed.map_or("", |path| &path.own_prefix);
                 base_url::of_request(&self.head.headers, self.peer.has_tls, &local, prefix)

@@ -35,6 +35,10 @@ impl<K: Ord + Clone, V: Clone> IdleTable<K, V> {
         entries.entry(key.clone()).or_insert((make(), now)).0.clone()
     }
 
+    pub fn remove(&self, key: &K) {
+        self.entries.lock().remove(key);
+    }
+
     pub fn sweep(&self, now: MonoTime) {
         self.entries.lock().retain(|_, (_, used_at)| now < *used_at + IDLE_MAX);
     }

@@ -119,11 +119,15 @@ impl HttpRoute {
         if own_bytes.zip(path.bytes()).any(|(own, one)| own != one) {
             return false;
         }
-        let mut segments = path.split('/');
-        let fits = |own: &str| {
-            segments.next().is_some_and(|one| own == one || own.starts_with('{') && !one.is_empty())
+        let is_slash = |byte: &u8| *byte == b'/';
+        let mut segments = path.as_bytes().split(is_slash);
+        let fits = |own: &[u8]| {
+            segments
+                .next()
+                .is_some_and(|one| own.starts_with(b"{") && !one.is_empty() || own == one)
         };
-        self.pattern.trim_end_matches('/').split('/').all(fits) && segments.next().is_none()
+        self.pattern.trim_end_matches('/').as_bytes().split(is_slash).all(fits)
+            && segments.next().is_none()
     }
 
     /// The names in the pattern, each with its value in a path that fits. `None` if one is not UTF-8.

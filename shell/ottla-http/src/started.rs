@@ -58,6 +58,11 @@ impl StartedNode {
         self.clients.get(caller, self.env.now(), || ottla_on_os::client_of(&self.gateway, caller))
     }
 
+    /// Gives the caller's next [`Self::client`] new connections.
+    pub fn replace_client(&self, caller: &HttpCaller) {
+        self.clients.remove(caller);
+    }
+
     pub fn monitor(&self) -> &Arc<Monitor<OsEnv>> {
         &self.scrapes.monitor
     }

@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 
-use clap::error::{ContextKind, ErrorKind};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser};
 
 use crate::cli::Cli;
@@ -15,11 +15,26 @@ pub(crate) fn parse(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
             Err(error) if error.kind() == ErrorKind::UnknownArgument => {
                 let flag =
                     error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
-                rewrite(&mut line, &flag).ok_or(error)?;
+                rewrite(&mut line, &flag).ok_or_else(|| with_advice(error, &flag))?;
             }
             parsed => return parsed,
         }
     }
+}
+
+/// Kafka's script resets no offset without `--execute`. So its flags get advice, and a habitual dry run moves nothing.
+fn with_advice(mut error: clap::Error, flag: &str) -> clap::Error {
+    let advice = match flag {
+        "--to-earliest" | "--to-latest" | "--to-offset" | "--to-datetime" | "--execute" => {
+            "write --to beginning, end, OFFSET or @TIME. The command acts at once, unless it has --dry-run"
+        }
+        "--allow-principal" | "--deny-principal" => {
+            "write `ottla acl allow USER` or `ottla acl deny USER`"
+        }
+        _ => return error,
+    };
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![advice.into()]));
+    error
 }
 
 fn rewrite(line: &mut Vec<OsString>, flag: &str) -> Option<()> {

@@ -20,6 +20,7 @@ use super::filter::{FilteredRecord, StreamFilter};
 
 /// An event of this size reserves its own memory. Smaller events are accounted for by the buffer that holds them.
 pub(super) const LARGE_EVENT_BYTES: usize = 64 << 10;
+const USUAL_EVENT_BYTES: usize = 512;
 
 /// The options that decide the text of an event. Streams with equal options share their events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,7 +172,9 @@ impl RecordEvent {
         key_text: Option<&str>,
     ) -> HttpResult<RecordEvent> {
         let &ConsumedRecord { ref topic, partition, offset, timestamp, .. } = record;
-        let mut text = format!(
+        let mut text = String::with_capacity(USUAL_EVENT_BYTES);
+        let _memory_takes_all = write!(
+            text,
             r#"data: {{"topic":"{topic}","partition":{partition},"offset":{offset},"timestamp":{timestamp}"#
         );
         let size = payload::size_of_record(record);
@@ -195,8 +198,11 @@ impl RecordEvent {
                 text.push_str("null");
                 continue;
             };
-            let decoded = if format.is_none() && !(has_number_key && part == RecordPart::Key) {
-                Some(payload::decode(schemas, record, part).await)
+            let decoded = if format.is_none()
+                && payload::may_name_schema(record, part)
+                && !(has_number_key && part == RecordPart::Key)
+            {
+                Some(Box::pin(payload::decode(schemas, record, part)).await)
             } else {
                 None
             };
@@ -213,7 +219,7 @@ impl RecordEvent {
                     write_first(&mut text, format, may_be_json, bytes)
                 }
             };
-            let _memory_takes_all = write!(text, r#","{}_format":"{}""#, part.name(), used.name());
+            text.extend([",\"", part.name(), "_format\":\"", used.name(), "\""]);
         }
         text.push_str(",\"headers\":[");
         write_headers(&mut text, record);
@@ -223,7 +229,7 @@ impl RecordEvent {
             payload::write_text(&mut text, key_text);
         }
         // In JSON, line breaks can only be white space. In a server-sent event they would end the data line.
-        if text.contains(['\n', '\r']) {
+        if text.contains('\n') || text.contains('\r') {
             text = text.replace(['\n', '\r'], " ");
         }
         text.push_str("}\n\n");
@@ -232,7 +238,7 @@ impl RecordEvent {
             return Err(too_large());
         }
         let filtered = if is_filtered {
-            Some(FilteredRecord::of(schemas, record, has_number_key).await?)
+            Some(Box::pin(FilteredRecord::of(schemas, record, has_number_key)).await?)
         } else {
             None
         };

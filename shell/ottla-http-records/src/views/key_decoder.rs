@@ -136,12 +136,17 @@ impl<'a> KeyDecoder<'a> {
         let mut has_own_schema = false;
         if let Some(id) = key_text::schema_id(record) {
             if self.may_skip_registry && self.kind == KeyKind::Numbers(key.len()) {
+                self.has_ambiguous_key |= id > 0;
                 self.note_missing(SchemaName::Id(id, true), KeySubject::Own);
                 return Ok(plain());
             }
             let subject = schemas.finder.key_subject(id, &self.topic.name).await?;
             if subject >= KeySubject::Unknown {
-                self.note_missing(SchemaName::Id(id, true), KeySubject::Other);
+                let may_be_long = key.len() == size_of::<i64>();
+                self.note_missing(
+                    SchemaName::Id(id, true),
+                    if may_be_long { KeySubject::Other } else { KeySubject::OfValues },
+                );
                 return Ok(plain());
             }
             has_own_schema = subject == KeySubject::Own;

@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use ottla_broker::callers::HttpCaller;
 use ottla_client::client::Target;
 use ottla_client::offsets::FoundOffset;
 use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
@@ -60,13 +61,18 @@ pub(super) struct LeaderWatch<'a> {
 }
 
 impl LeaderWatch<'_> {
-    pub(super) async fn run(&self) -> Result<Infallible, Interruption> {
+    pub(super) async fn run(&mut self) -> Result<Infallible, Interruption> {
         let env = &self.node.env;
         let mut answered_at = env.now();
         let mut upkeep_at = env.now();
         let mut leaders = TopicLeaders::new(self.node, &self.view.topic.name);
         loop {
             let outcome = env.timeout(ROUND_MAX, self.round_with(&mut leaders)).await;
+            if outcome.is_err() {
+                // After a network outage, a stalled connection would wait for TCP's back-off.
+                self.node.replace_client(&HttpCaller::view_reader());
+                self.admin = Admin::new(self.node.client(&HttpCaller::view_reader()));
+            }
             let cause = match outcome.unwrap_or_else(|_| Err(self.timeout_failure())) {
                 Ok(()) => None,
                 Err(RoundFailure::Unanswered(cause)) => Some(cause),

@@ -54,7 +54,7 @@ async fn load_repeatedly(
         let known_leaders = TopicLeaders::new(node, &view.topic.name);
         let client = node.client(&HttpCaller::view_reader());
         client.forget(&view.topic.name);
-        let leaders = LeaderWatch { node, registry, view, admin: Admin::new(client.clone()) };
+        let mut leaders = LeaderWatch { node, registry, view, admin: Admin::new(client.clone()) };
         let mut loader = Loader {
             node,
             registry,
