@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use ottla_env::Env;
-use ottla_protocol::Str;
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use ottla_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
+use ottla_protocol::{ErrorCode, Str};
 use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism, SecretBytes};
 
 use super::Admin;
@@ -87,7 +87,34 @@ impl<E: Env> Admin<E> {
         self.alter_users(&request, || format!("delete the user {:?}", user.name)).await
     }
 
+    /// Ottla changes both mechanisms of a user at once. Apache Kafka takes only one in a request.
     async fn alter_users(
+        &self,
+        request: &AlterUserScramCredentialsRequest,
+        doing: impl Fn() -> String,
+    ) -> Result<()> {
+        match self.alter_credentials(request, &doing).await {
+            Err(error) if error.code() == Some(ErrorCode::DuplicateResource) => {}
+            outcome => return outcome,
+        }
+        for deletion in &request.deletions {
+            let single = AlterUserScramCredentialsRequest {
+                deletions: vec![deletion.clone()],
+                ..Default::default()
+            };
+            self.alter_credentials(&single, &doing).await?;
+        }
+        for upsertion in &request.upsertions {
+            let single = AlterUserScramCredentialsRequest {
+                upsertions: vec![upsertion.clone()],
+                ..Default::default()
+            };
+            self.alter_credentials(&single, &doing).await?;
+        }
+        Ok(())
+    }
+
+    async fn alter_credentials(
         &self,
         request: &AlterUserScramCredentialsRequest,
         doing: impl Fn() -> String,
