@@ -39,7 +39,7 @@ KAFKAJS = REPOSITORY / "conformance" / "kafkajs"
 PACKAGES = {"schema-commands": REPOSITORY / "conformance" / "schemas"}
 PAGES = """retention transactions queues first-application groups acknowledgements acls logins commands cluster configuration
 backup balance http monitoring production quotas schemas schema-commands scripts secure slow streams tables
-tiered-storage tls upgrades webhooks live-state"""
+tiered-storage tls upgrades webhooks live-state apply"""
 BLOCK = re.compile(r"^```(\w+) ?([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command goes on in the next line after a backslash, and within quotes.
 COMMAND = re.compile(r"""^\$ ((?:'[^']*'|"[^"]*"|\\\n|.)*)\n((?:(?!\$ ).*\n)*)""", re.MULTILINE)

@@ -64,6 +64,8 @@ pub mod schema;
 pub mod txn;
 #[cfg(feature = "commands")]
 pub mod user;
+#[cfg(feature = "commands")]
+pub mod apply;
 
 pub use connection::ClusterFlags;
 use failure::Failure;

@@ -16,6 +16,8 @@ pub enum Exit {
     Denied = 4,
     NotFound = 5,
     TimedOut = 6,
+    /// `apply --exit-code` has found that the cluster differs from its file.
+    Differs = 7,
     /// A bug in Ottla. Rust programs exit with this code after a panic.
     Panicked = 101,
     Interrupted = 130,

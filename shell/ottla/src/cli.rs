@@ -31,6 +31,9 @@ pub(crate) enum Command {
     #[command(subcommand, alias = "topics")]
     #[cfg(feature = "tools")]
     Topic(TopicCommand),
+    /// Bring topics, queues, ACLs, quotas, users and schemas to the state that a file declares.
+    #[cfg(feature = "tools")]
+    Apply(ottla_tools::commands::apply::Apply),
     /// Send the lines or the table on standard input as records.
     #[cfg(feature = "tools")]
     Produce(Produce),

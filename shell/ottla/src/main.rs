@@ -65,6 +65,8 @@ fn run(cli: Cli) -> Exit {
         #[cfg(feature = "tools")]
         Some(Command::Topic(command)) => commands::topic::run(command),
         #[cfg(feature = "tools")]
+        Some(Command::Apply(flags)) => commands::apply::run(&flags),
+        #[cfg(feature = "tools")]
         Some(Command::Produce(flags)) => commands::produce::run(flags),
         #[cfg(feature = "tools")]
         Some(Command::Consume(flags)) => commands::consume::run(flags),

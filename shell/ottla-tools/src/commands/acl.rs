@@ -12,7 +12,7 @@ use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::output;
 
-mod flags;
+pub(super) mod flags;
 
 use flags::{AclGrant, AclSearch};
 

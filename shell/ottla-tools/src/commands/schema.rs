@@ -14,7 +14,7 @@ use crate::output;
 
 mod check;
 mod diff;
-mod file;
+pub(super) mod file;
 
 use check::SchemaFileCheck;
 use diff::SchemaDiff;
@@ -228,7 +228,7 @@ async fn versions(
     Ok(format.list(&table, objects))
 }
 
-async fn add(
+pub(super) async fn add(
     registry: &RegistryClient,
     subject: &str,
     schema: &FetchedSchema,
@@ -247,7 +247,7 @@ async fn add(
 }
 
 /// Sets the subject's compatibility level if one is given, and returns the level that is in force.
-async fn subject_level(
+pub(super) async fn subject_level(
     registry: &RegistryClient,
     subject: &str,
     level: Option<CompatibilityLevel>,
@@ -288,7 +288,7 @@ fn described(found: &FetchedSchema) -> Value {
     json!({ "subject": subject, "version": version, "id": id, "type": found.type_name(), "references": references, "schema": schema })
 }
 
-fn level(name: &str) -> Result<CompatibilityLevel, String> {
+pub(super) fn level(name: &str) -> Result<CompatibilityLevel, String> {
     CompatibilityLevel::from_name(name).ok_or_else(|| {
         format!("use one of {}", CompatibilityLevel::ALL.map(|level| level.name()).join(", "))
     })

@@ -16,7 +16,7 @@ use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::{output, units};
 
-mod replicas;
+pub(super) mod replicas;
 
 /// `ottla topic ...`
 #[derive(Debug, Subcommand)]

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod acls;
+mod apply;
 mod cluster;
 mod commands;
 mod config;

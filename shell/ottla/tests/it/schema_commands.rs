@@ -389,3 +389,27 @@ fn plain_json_for_a_topic_with_a_schema_is_no_accident() {
         "{warning}"
     );
 }
+
+#[test]
+fn an_exported_reference_names_the_same_schema_where_the_versions_have_other_numbers() {
+    let source = SchemaFixture::new();
+    let target = SchemaFixture::new();
+    let version = |size| {
+        format!("{{type: avro, schema: '{{\"type\":\"fixed\",\"name\":\"Id\",\"size\":{size}}}'}}")
+    };
+    let text = format!(
+        "schemas:\n  id: {{compatibility: none, versions: [{}]}}\n  \
+         user: {{type: avro, schema: '[\"null\",\"Id\"]', references: {{Id: id#2}}}}\n",
+        [1, 2, 3].map(version).join(", ")
+    );
+    source.folder.file("all.yaml", &text);
+    source.out("apply all.yaml");
+    source.out("schema delete id --version 1");
+    let exported = source.out("apply --export");
+    assert!(exported.contains("id#1"), "{exported}");
+    target.folder.file("exported.yaml", &exported);
+    target.out("apply exported.yaml");
+    assert_eq!(target.out("apply --export"), exported);
+    let again = finish(&mut source.command("apply all.yaml"));
+    assert!(again.code == Some(2) && again.err.contains("lacks an older one"), "{again:?}");
+}

@@ -200,7 +200,7 @@ fn each_or_any<T>(values: &[T]) -> impl Iterator<Item = Option<&T>> {
 
 /// Parses a user name as a principal. The type is always `User`, as for every authenticated client, so a colon counts as part of
 /// the name.
-fn principal(text: &str) -> Result<Str, &'static str> {
+pub(crate) fn principal(text: &str) -> Result<Str, &'static str> {
     match text.strip_prefix("User:").unwrap_or(text) {
         "" => Err("the name is empty"),
         name => Ok(format!("User:{name}").into()),
@@ -214,7 +214,7 @@ fn owner(text: &str) -> Result<String, &'static str> {
 }
 
 /// Parses an ACL operation. It accepts `describe-configs`, and also Kafka's spellings `DescribeConfigs` and `DESCRIBE_CONFIGS`.
-fn operation(text: &str) -> Result<AclOperation, String> {
+pub(crate) fn operation(text: &str) -> Result<AclOperation, String> {
     let letters = |name: &str| name.replace(['-', '_'], "").to_lowercase();
     let all = || AclOperation::VALUES.iter().copied();
     all().find(|known| letters(known.name()) == letters(text)).ok_or_else(|| {
@@ -223,7 +223,7 @@ fn operation(text: &str) -> Result<AclOperation, String> {
     })
 }
 
-fn host(text: &str) -> Result<Str, &'static str> {
+pub(crate) fn host(text: &str) -> Result<Str, &'static str> {
     let address = text.split_once('/').map_or(text, |(address, _)| address);
     let is_valid = text == WILDCARD || address.parse::<IpAddr>().is_ok();
     is_valid

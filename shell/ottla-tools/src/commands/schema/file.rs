@@ -82,7 +82,7 @@ pub(super) fn read_imports(imports: &[(String, String)]) -> CommandResult<Vec<(S
     imports.iter().map(|(name, file)| Ok((name.clone(), read_text(Path::new(file))?))).collect()
 }
 
-fn read_text(path: &Path) -> CommandResult<String> {
+pub(in crate::commands) fn read_text(path: &Path) -> CommandResult<String> {
     let name = path.display().to_string();
     let mut bytes = Vec::new();
     let unreadable =
@@ -101,7 +101,7 @@ fn read_text(path: &Path) -> CommandResult<String> {
 
 /// Guesses the schema format from the file's name and content. The extension is not enough: Avro schemas are stored in `.json`
 /// files too, and some texts are valid both as Avro and as JSON Schema.
-fn guessed_format(path: &Path, text: &str) -> Option<SchemaFormat> {
+pub(in crate::commands) fn guessed_format(path: &Path, text: &str) -> Option<SchemaFormat> {
     match path
         .extension()
         .and_then(|extension| extension.to_str())

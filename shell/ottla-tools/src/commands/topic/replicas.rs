@@ -26,7 +26,7 @@ struct ReplicaPlacer {
     loads: BTreeMap<i32, (usize, usize)>,
 }
 
-pub(super) async fn raise(
+pub(in crate::commands) async fn raise(
     admin: &Admin<OsEnv>,
     name: &Str,
     count: usize,

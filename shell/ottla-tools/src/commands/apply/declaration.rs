@@ -1,0 +1,129 @@
+//! The state that files declare, whatever their format.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::path::PathBuf;
+
+use ottla_client::admin::{AclBinding, QuotaHolder};
+use ottla_protocol::Str;
+use ottla_schema::CompatibilityLevel;
+use ottla_schema::SchemaFormat;
+
+use super::yaml::{FileLocation, Parsed, YamlNode};
+use crate::units;
+
+/// A section is `None` if no file has it. The cluster is then not asked about it, and nothing of its kind is deleted.
+#[derive(Default)]
+pub(super) struct Declaration {
+    pub(super) topics: Option<Section<Str, DeclaredTopic>>,
+    pub(super) queues: Section<Str, DeclaredSettings>,
+    pub(super) acls: Option<BTreeMap<AclBinding, FileLocation>>,
+    pub(super) quotas: Option<Section<QuotaHolder, BTreeMap<Str, f64>>>,
+    pub(super) users: Option<Section<Str, DeclaredUser>>,
+    pub(super) subjects: Section<String, DeclaredSubject>,
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) type Section<K, V> = BTreeMap<K, (V, FileLocation)>;
+pub(super) type DeclaredSettings = BTreeMap<String, (String, FileLocation)>;
+
+pub(super) struct DeclaredTopic {
+    pub(super) partitions: Option<i32>,
+    pub(super) replicas: Option<i16>,
+    pub(super) settings: DeclaredSettings,
+}
+
+#[derive(Clone)]
+pub(super) enum DeclaredUser {
+    PasswordInVariable(String),
+    PasswordInFile(PathBuf),
+}
+
+pub(super) struct DeclaredSubject {
+    pub(super) compatibility: Option<CompatibilityLevel>,
+    pub(super) versions: Vec<DeclaredSchema>,
+}
+
+pub(super) struct DeclaredSchema {
+    pub(super) format: SchemaFormat,
+    pub(super) text: String,
+    /// The name of each import, and its `SUBJECT` or `SUBJECT@VERSION`.
+    pub(super) references: Vec<(String, String)>,
+    pub(super) location: FileLocation,
+}
+
+/// Two declarations of one thing could differ, and the order of the files must not decide.
+pub(super) fn declare<K: Ord, V>(
+    section: &mut Section<K, V>,
+    key: K,
+    value: V,
+    node: &YamlNode,
+) -> Parsed<()> {
+    match section.entry(key) {
+        Entry::Occupied(first) => {
+            return Err(node.error(format_args!(
+                "this is declared at {} too; keep one of them",
+                first.get().1
+            )));
+        }
+        Entry::Vacant(free) => free.insert((value, node.location.clone())),
+    };
+    Ok(())
+}
+
+impl DeclaredTopic {
+    pub(super) fn read(
+        [partitions, replicas, config]: [Option<&YamlNode>; 3],
+    ) -> Parsed<DeclaredTopic> {
+        Ok(DeclaredTopic {
+            partitions: partitions.map(count).transpose()?,
+            replicas: replicas.map(count).transpose()?,
+            settings: settings(config)?,
+        })
+    }
+}
+
+impl DeclaredUser {
+    /// The source of a password that the file does not name.
+    pub(super) fn by_name(name: &str) -> DeclaredUser {
+        let name =
+            name.to_ascii_uppercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+        DeclaredUser::PasswordInVariable(format!("PASSWORD_{name}"))
+    }
+}
+
+/// A list becomes a text with commas, and a time or a size with its unit becomes a number.
+pub(super) fn settings(config: Option<&YamlNode>) -> Parsed<DeclaredSettings> {
+    let setting = |(key, node): &(String, YamlNode)| {
+        let value = match node.items() {
+            [] => node.text()?.to_owned(),
+            items => items.iter().map(YamlNode::text).collect::<Parsed<Vec<_>>>()?.join(","),
+        };
+        Ok((
+            key.clone(),
+            (
+                units::setting(key, &value).map_err(|error| node.error(error))?,
+                node.location.clone(),
+            ),
+        ))
+    };
+    config.map_or(Ok(&[][..]), YamlNode::entries)?.iter().map(setting).collect()
+}
+
+pub(super) fn quota_limit(key: &str, node: &YamlNode) -> Parsed<(Str, f64)> {
+    let limit = node.read(|text| {
+        let number =
+            units::setting(key, text)?.parse().ok().filter(|number: &f64| number.is_finite());
+        number.ok_or_else(|| "write a number, or a size such as 1MB".to_owned())
+    })?;
+    Ok((Str::copy_from(key), limit))
+}
+
+/// Some readers of YAML take `010` for eight, so a leading zero is rejected.
+fn count<T: std::str::FromStr>(node: &YamlNode) -> Parsed<T> {
+    node.read(|text| match text.parse() {
+        Ok(count) if !text.starts_with(['0', '-', '+']) => Ok(count),
+        _ => Err("write a whole number from 1 on, in plain digits"),
+    })
+}

@@ -1,0 +1,159 @@
+//! Writes a cluster as a file for `ottla apply`.
+
+use std::collections::BTreeMap;
+
+use ottla_client::Admin;
+use ottla_client::admin::AclBinding;
+use ottla_client::copying::description::DescribedSettings;
+use ottla_env::os::OsEnv;
+use ottla_protocol::acl::{AclOperation, AclPatternType, AclResourceType, WILDCARD};
+
+use super::cluster_state::ClusterState;
+use super::own_format::{DEFAULT_ENTITY, RESOURCES};
+use super::yaml::scalar;
+use super::{Apply, schemas};
+use crate::commands::registry::{RegistryClient, escaped};
+use crate::commands::{CommandResult, Failure};
+use crate::exit::Exit;
+use crate::output;
+
+pub(super) async fn print(admin: &Admin<OsEnv>, flags: &Apply) -> CommandResult {
+    let mut text = of_state(&ClusterState::read(admin, None).await?);
+    let registry =
+        RegistryClient::new(admin.client().env().clone(), &flags.registry, &flags.connection)?;
+    if let Some(registry) = registry.located_if_used(Some(admin.client())).await? {
+        let mut subjects = Vec::new();
+        for name in registry.get::<Vec<String>>("/subjects?subjectPrefix=:*:").await? {
+            subjects.push(subject(&registry, &name).await?);
+        }
+        text += &section("schemas", subjects.into_iter());
+    }
+    output::print(&text);
+    Ok(Exit::Done)
+}
+
+pub(super) fn of_state(state: &ClusterState) -> String {
+    let topics = state.topics.values().map(|topic| {
+        format!(
+            "  {}:\n    partitions: {}\n    replicas: {}\n{}",
+            scalar(&topic.name),
+            topic.partitions,
+            topic.replicas,
+            config(&topic.settings)
+        )
+    });
+    let groups = state.groups.iter().filter(|(_, settings)| !settings.own.is_empty());
+    let quotas = state.quotas.iter().map(|(holder, limits)| {
+        let parts = holder.iter().map(|(part, name)| {
+            format!("{part}: {}\n    ", scalar(name.as_deref().unwrap_or(DEFAULT_ENTITY)))
+        });
+        let limits = limits.iter().map(|(key, limit)| format!("      {}: {limit}\n", scalar(key)));
+        format!("  - {}limits:\n{}", String::from_iter(parts), String::from_iter(limits))
+    });
+    let mut operations = BTreeMap::<_, Vec<_>>::new();
+    for acl in state.acls.iter().flatten() {
+        let without_operation = AclBinding { operation: AclOperation::All, ..acl.clone() };
+        operations
+            .entry((&acl.principal, without_operation))
+            .or_default()
+            .push(word(acl.operation.name()));
+    }
+    [
+        section("topics", topics),
+        section(
+            "queues",
+            groups.map(|(name, settings)| format!("  {}:\n{}", scalar(name), config(settings))),
+        ),
+        section("users", state.users.keys().map(|name| format!("  {}: {{}}\n", scalar(name)))),
+        section("acls", operations.iter().map(|((_, acl), operations)| acl_line(acl, operations))),
+        section("quotas", quotas),
+    ]
+    .concat()
+}
+
+fn section(name: &str, entries: impl Iterator<Item = String>) -> String {
+    let entries = String::from_iter(entries);
+    if entries.is_empty() { entries } else { format!("{name}:\n{entries}") }
+}
+
+/// Throttled replicas belong to a move that is running, and not to the topic.
+fn config(settings: &DescribedSettings) -> String {
+    let own = settings
+        .values
+        .iter()
+        .filter(|(key, _)| settings.own.contains(*key) && !key.ends_with(".throttled.replicas"));
+    section(
+        "    config",
+        own.map(|(key, value)| format!("      {}: {}\n", scalar(key), scalar(value))),
+    )
+}
+
+fn acl_line(acl: &AclBinding, operations: &[String]) -> String {
+    let mut fields = vec![match acl.principal.strip_prefix("User:") {
+        Some(name) if !name.is_empty() && !name.starts_with("User:") => {
+            format!("user: {}", scalar(name))
+        }
+        _ => format!("principal: {}", scalar(&acl.principal)),
+    }];
+    fields.push(format!("{}: [{}]", word(acl.permission.name()), operations.join(", ")));
+    let name = if acl.resource_type == AclResourceType::Cluster {
+        "true".to_owned()
+    } else {
+        scalar(&acl.name)
+    };
+    fields.extend(
+        RESOURCES
+            .iter()
+            .filter(|(_, kind)| *kind == acl.resource_type)
+            .map(|(field, _)| format!("{field}: {name}")),
+    );
+    fields.extend(
+        (acl.pattern_type == AclPatternType::Prefixed).then(|| "prefixed: true".to_owned()),
+    );
+    fields.extend((acl.host != WILDCARD).then(|| format!("host: {}", scalar(&acl.host))));
+    format!("  - {{{}}}\n", fields.join(", "))
+}
+
+async fn subject(registry: &RegistryClient, name: &str) -> CommandResult<String> {
+    let mut text = format!("  {}:\n", scalar(name));
+    text.extend(
+        schemas::own_level(registry, name)
+            .await?
+            .map(|level| format!("    compatibility: {}\n", scalar(&level))),
+    );
+    text += "    versions:\n";
+    for number in versions(registry, name).await? {
+        let version = registry.version(name, Some(number)).await?;
+        text += &format!(
+            "      - type: {}\n        schema: {}\n",
+            word(version.type_name()),
+            scalar(&version.schema)
+        );
+        let mut references = Vec::new();
+        for one in &version.references {
+            let listed = versions(registry, &one.subject).await?;
+            let index =
+                listed.iter().position(|number| *number == one.version).ok_or_else(|| {
+                    Failure::Other(format!(
+                        "{name:?} refers to a deleted version of {:?}",
+                        one.subject
+                    ))
+                })?;
+            references.push(format!(
+                "          {}: {}\n",
+                scalar(&one.name),
+                scalar(&schemas::position(&one.subject, index))
+            ));
+        }
+        text += &section("        references", references.into_iter());
+    }
+    Ok(text)
+}
+
+async fn versions(registry: &RegistryClient, subject: &str) -> CommandResult<Vec<i32>> {
+    registry.get(&format!("/subjects/{}/versions", escaped(subject))).await
+}
+
+fn word(constant: &str) -> String {
+    constant.to_ascii_lowercase().replace('_', "-")
+}

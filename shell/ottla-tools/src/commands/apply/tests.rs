@@ -1,0 +1,111 @@
+//! Tests of reading, planning and exporting, without a cluster.
+
+use std::path::Path;
+
+use ottla_client::admin::AclBinding;
+use ottla_client::copying::description::TopicDescription;
+use ottla_protocol::Str;
+use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
+
+use super::*;
+
+/// The errors of the file, or else the lines and the errors of its plan.
+fn plan(text: &str, state: &ClusterState, prune: &[String]) -> Vec<String> {
+    let mut declared = Declaration::default();
+    let added = files::add_text(Path::new("f"), text, &mut declared);
+    declared.errors.extend(added.err());
+    if !declared.errors.is_empty() {
+        return declared.errors;
+    }
+    let plan = Plan::new(&declared, state, &PlanOptions { prune, resets_passwords: false });
+    plan.changes
+        .iter()
+        .map(ToString::to_string)
+        .chain(plan.errors)
+        .chain(declared.warnings)
+        .collect()
+}
+
+fn empty() -> ClusterState {
+    ClusterState { acls: Some(Default::default()), ..ClusterState::default() }
+}
+
+#[test]
+fn the_traps_of_yaml_give_the_typed_text_or_an_error() {
+    let text = "x-usual: &usual {partitions: 2, replicas: 3}\ntopics:\n  no:\n  007: *usual\n  1e3: {<<: *usual, partitions: 1}\n";
+    assert_eq!(
+        plan(text, &empty(), &[]),
+        [
+            "create topic 007: partitions 2, replicas 3",
+            "create topic 1e3: partitions 1, replicas 3",
+            "create topic no"
+        ]
+    );
+    let doubling = (1..40).map(|level| format!("x-{level}: &a{level} [*a{0}, *a{0}]\n", level - 1));
+    let doubling = format!("x-0: &a0 text\n{}", String::from_iter(doubling));
+    for (text, expected) in [
+        ("topics:\n  a:\n  a:\n", "f:3: \"a\" stands twice"),
+        ("topics:\n\ta:\n", "not with tabs"),
+        ("topics:\n  a: {partitions: 010}\n", "f:2: \"010\": write a whole number"),
+        (
+            "topics:\n  a:\n    partitons: 1\n",
+            "f:3: the field \"partitons\" is unknown; did you mean partitions?",
+        ),
+        ("topics: {a: }\n---\ntopics: {a: }\n", "f:3: this is declared at f:1 too"),
+        ("users:\n  ann: {password: secret}\n", "f:2: a password cannot stand in this file"),
+        (&doubling, "expand to more than 64 MiB"),
+    ] {
+        let errors = plan(text, &empty(), &[]).concat();
+        assert!(errors.contains(expected) && !errors.contains("secret"), "{errors}");
+    }
+}
+
+#[test]
+fn an_export_changes_nothing_whatever_its_names_are() {
+    let pieces = [
+        "", "no", "007", "null", "*", " ", "'", "\"", "\\", "#", ": ", "\n", "\u{85}", "ö", "-",
+        "~", "User:", ",", "}",
+    ];
+    let mut state = empty();
+    for name in pieces.iter().flat_map(|one| pieces.map(|other| Str::from(format!("{one}{other}"))))
+    {
+        let mut topic = TopicDescription {
+            name: name.clone(),
+            partitions: 2,
+            replicas: 1,
+            ..Default::default()
+        };
+        topic.settings.values.insert("a.b".to_owned(), name.to_string());
+        topic.settings.own.insert("a.b".to_owned());
+        state.groups.insert(name.clone(), topic.settings.clone());
+        state.topics.insert(name.clone(), topic);
+        state.quotas.insert(
+            [("user".into(), None), ("client-id".into(), Some(name.clone()))].into(),
+            [("request_percentage".into(), 0.1)].into(),
+        );
+        state.acls.get_or_insert_default().insert(AclBinding {
+            resource_type: AclResourceType::Group,
+            pattern_type: AclPatternType::Prefixed,
+            principal: format!("User:{name}").into(),
+            name,
+            host: "::1".into(),
+            operation: AclOperation::DescribeConfigs,
+            permission: AclPermission::Deny,
+        });
+    }
+    assert_eq!(plan(&export::of_state(&state), &state, &[String::new()]), [""; 0]);
+}
+
+#[test]
+fn a_user_of_strimzi_gets_its_rights_and_a_warning_for_its_certificate() {
+    let text = "kind: KafkaUser\nmetadata: {name: till}\nspec:\n  authentication: {type: tls}\n  quotas: {producerByteRate: 5}\n  \
+        authorization: {type: simple, acls: [{resource: {type: topic, name: shop., patternType: prefix}, operations: [Write]}]}\n";
+    assert_eq!(
+        plan(text, &empty(), &[]),
+        [
+            "change quota of user CN=till: producer_byte_rate 5",
+            "create ACL: ALLOW User:CN=till WRITE on TOPIC prefix shop.",
+            "f:4: authentication is not honoured: no certificate is issued, and the client needs one for CN=till",
+        ]
+    );
+}
