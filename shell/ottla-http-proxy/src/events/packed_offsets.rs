@@ -20,6 +20,14 @@ pub(super) fn write(out: &mut String, offsets: &BTreeMap<i32, i64>) {
     bits.push(0, LETTER_BITS - 1);
 }
 
+/// Whether an event id has far more packed partitions than any stream. Four letters can stand for 32 partitions, so that unpacking a
+/// request's header could hold up a network thread.
+pub(super) fn has_too_many(id: &str) -> bool {
+    let count =
+        |text: &str| BitReader { letters: text.bytes(), pending: 0, count: 0 }.take(COUNT_BITS);
+    id.split('~').skip(1).filter_map(count).sum::<i64>() > UNPACKED_MAX
+}
+
 pub(super) fn read(text: &str) -> Option<BTreeMap<i32, i64>> {
     let mut bits = BitReader { letters: text.bytes(), pending: 0, count: 0 };
     let count = bits.take(COUNT_BITS)? as usize;
@@ -99,6 +107,7 @@ const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxy
 const LETTER_BITS: u32 = 6;
 const WIDTH_BITS: u32 = 6;
 const COUNT_BITS: u32 = 24;
+const UNPACKED_MAX: i64 = 4096;
 const BLOCK_NUMBERS: usize = 32;
 
 #[cfg(test)]
@@ -119,6 +128,12 @@ mod tests {
             let text = packed((0..count).map(|at| (at * at, i64::MAX >> (at * 7 % 64))));
             assert!((0..text.len()).all(|end| read(&text[..end]).is_none()));
         }
+    }
+
+    #[test]
+    fn the_limit_counts_all_parts_of_an_id() {
+        let part = format!("topic/~{};", packed((0..500).map(|at| (at, 0))));
+        assert_eq!([1, 8, 9].map(|parts| has_too_many(&part.repeat(parts))), [false, false, true]);
     }
 
     #[test]

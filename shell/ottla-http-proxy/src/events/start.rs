@@ -9,6 +9,7 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::payload::PayloadFormat;
 use ottla_http_records::topics::FoundTopic;
 
+use super::packed_offsets;
 use super::position::{StreamOffsets, StreamPosition};
 use super::truncation;
 use crate::time_text;
@@ -127,6 +128,9 @@ async fn resume(
             format!("{id:?} is not a position; use latest, earliest, state, or PARTITION:OFFSET,…");
         HttpError::new(400, text)
     };
+    if packed_offsets::has_too_many(id) {
+        return Err(wrong());
+    }
     let positions: Option<Vec<_>> = id.split(';').map(StreamPosition::read).collect();
     let positions = positions.ok_or_else(wrong)?;
     if call.parameter("topic").is_empty() && positions.iter().any(|(id, _)| id.is_none()) {
