@@ -26,10 +26,10 @@ pub(crate) fn parse(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
 fn with_advice(mut error: clap::Error, flag: &str) -> clap::Error {
     let advice = match flag {
         "--to-earliest" | "--to-latest" | "--to-offset" | "--to-datetime" | "--execute" => {
-            "write --to beginning, end, OFFSET or @TIME. The command acts at once, unless it has --dry-run"
+            "a reset of offsets takes --to beginning, end, OFFSET or @TIME. It acts at once, unless it has --dry-run"
         }
         "--allow-principal" | "--deny-principal" => {
-            "write `ottla acl allow USER` or `ottla acl deny USER`"
+            "the user needs no such flag; --help shows how this command takes it"
         }
         _ => return error,
     };

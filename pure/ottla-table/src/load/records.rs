@@ -167,7 +167,6 @@ impl RecordShape {
                         cell.contains(|letter: char| letter.is_ascii_digit())
                             && !cell.contains([',', '#'])
                             && !json::is_number(cell.trim())
-                            && !is_grouped(cell)
                     }),
                 };
                 self.text_columns.extend(is_text.then_some(at));
@@ -427,11 +426,6 @@ impl PathNode {
             member.mark_nulls(schema, &[path, &[name.as_str()]].concat());
         }
     }
-}
-
-/// Whether a cell is a number with points between its thousands, such as 2.000.000.
-fn is_grouped(cell: &str) -> bool {
-    json::is_number(&cell.replace('.', "")) && cell.split('.').skip(1).all(|group| group.len() == 3)
 }
 
 /// Splits a column name such as `value.a["b.c"]` into the names of its path.

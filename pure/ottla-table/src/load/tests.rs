@@ -471,6 +471,8 @@ fn the_files_of_databases_keep_their_empty_texts_and_escapes() {
         ..csv()
     };
     assert_eq!(values(load(german, options)), [r#"{"a":1234,"b":1.5}"#]);
+    let addresses = "value.ip;value.n\n192.168.100.200;1\n";
+    assert_eq!(values(load(addresses, csv())), [r#"{"ip":"192.168.100.200","n":1}"#]);
     let saved_export = "value.zip,value.n\n01067,1\n50667,2\n";
     assert_eq!(
         values(load(saved_export, csv())),
