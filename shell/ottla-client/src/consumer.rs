@@ -248,6 +248,14 @@ impl<E: Env> Consumer<E> {
         (end >= 0).then_some(end)
     }
 
+    /// The first offset of the partition's oldest open transaction, if the latest fetch has shown one.
+    pub fn open_transaction_offset(&self, partition: &TopicPartition) -> Option<i64> {
+        let state = self.assigned.get(partition)?;
+        (0..state.high_watermark)
+            .contains(&state.last_stable_offset)
+            .then_some(state.last_stable_offset)
+    }
+
     /// The partitions whose leader cannot read the next records, from its disk or from its tier. The consumer retries them.
     pub fn unreadable(&self) -> impl Iterator<Item = &TopicPartition> {
         self.assigned.iter().filter(|(_, state)| state.is_unreadable).map(|(at, _)| at)

@@ -76,7 +76,7 @@ pub(crate) enum KeySubject {
     Other,
     OfValues,
     Unknown,
-    /// The id is far from all that the registry has assigned.
+    /// The id is far from all that the registry has assigned, and no import is under way.
     Impossible,
 }
 
@@ -143,10 +143,12 @@ impl SchemaFinder {
                 _ => KeySubject::Other,
             });
             let may_be_new = id <= registry.highest_id(&own).saturating_add(NEW_IDS_MAX);
-            Ok(subjects.min().unwrap_or(if may_be_new {
-                KeySubject::Unknown
-            } else {
-                KeySubject::Impossible
+            Ok(subjects.min().unwrap_or_else(|| {
+                if may_be_new || registry.has_import() {
+                    KeySubject::Unknown
+                } else {
+                    KeySubject::Impossible
+                }
             }))
         };
         let mut found = self.registry.read_known(judge).await?;

@@ -28,6 +28,7 @@ fn with_advice(mut error: clap::Error, flag: &str) -> clap::Error {
         "--to-earliest" | "--to-latest" | "--to-offset" | "--to-datetime" | "--execute" => {
             "a reset of offsets takes --to beginning, end, OFFSET or @TIME. It acts at once, unless it has --dry-run"
         }
+        "--shift-by" => "`ottla kafka-consumer-groups --reset-offsets` takes this flag",
         "--allow-principal" | "--deny-principal" => {
             "the user needs no such flag; --help shows how this command takes it"
         }

@@ -113,6 +113,11 @@ impl Registry {
             .because(format!("Subject '{subject}' does not have subject-level mode configured")))
     }
 
+    /// Whether a subject or a context is in import mode, in which a new schema may have any id.
+    pub fn has_import(&self) -> bool {
+        self.modes.values().any(|mode| *mode == RegistryMode::Import)
+    }
+
     /// Sets the mode of a subject or a context.
     ///
     /// # Errors

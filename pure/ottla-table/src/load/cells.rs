@@ -331,7 +331,7 @@ fn is_scientific(cell: &str) -> bool {
 
 /// Normalizes a number that has the decimal mark `mark` and the thousands separator `group`. A no-break space also counts as a
 /// separator, and each group after the first must have three digits.
-fn digits_of(cell: &str, mark: char, group: char) -> Option<Cow<'_, str>> {
+pub(super) fn digits_of(cell: &str, mark: char, group: char) -> Option<Cow<'_, str>> {
     let unsigned = cell.strip_prefix('-').unwrap_or(cell);
     let (whole, fraction) = unsigned.split_once(mark).unwrap_or((unsigned, "0"));
     if !is_digits(fraction) {

@@ -3,6 +3,7 @@
 //! Such a file may have a column of "exact JSON", which holds the values that their own cells cannot show exactly.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +13,7 @@ use serde_json::Value;
 use super::cells::CellRules;
 use super::layout::SampleRow;
 use super::objects::{self, PATH_DEPTH_MAX};
-use super::options::{FileLayout, LoadOptions};
+use super::options::{DecimalMark, FileLayout, LoadOptions};
 use super::rows::CsvRow;
 use super::{LoadSchemas, LoadedHeader, LoadedRow, TargetSchema, cells, quoted};
 use crate::export::{EXACT_COLUMN, cell};
@@ -122,7 +123,7 @@ impl RecordShape {
                 part.mark_nulls(&schema, &[]);
             }
         }
-        shape.find_text_columns(schemas, sample);
+        shape.find_text_columns(schemas, sample, options.decimal);
         // The columns for a record's position (topic, partition, offset and so on) are not sent as data. So if an ordinary table
         // were mistaken for an export, those columns would be lost.
         let is_position = |name: &String| PLACE.contains(&name.as_str()) || name == "topic";
@@ -134,7 +135,12 @@ impl RecordShape {
     }
 
     /// An export tells text from numbers by quotes, and a spreadsheet drops those.
-    fn find_text_columns(&mut self, schemas: LoadSchemas<'_>, sample: &[SampleRow]) {
+    fn find_text_columns(
+        &mut self,
+        schemas: LoadSchemas<'_>,
+        sample: &[SampleRow],
+        decimal: Option<DecimalMark>,
+    ) {
         for (part, schema) in self.parts.iter().zip([schemas.key, schemas.value]) {
             let schema = schema.map(TargetSchema::fields);
             let mut nodes = vec![(part, Vec::new())];
@@ -167,6 +173,7 @@ impl RecordShape {
                         cell.contains(|letter: char| letter.is_ascii_digit())
                             && !cell.contains([',', '#'])
                             && !json::is_number(cell.trim())
+                            && !(decimal == Some(DecimalMark::Comma) && is_grouped(cell))
                     }),
                 };
                 self.text_columns.extend(is_text.then_some(at));
@@ -289,17 +296,22 @@ impl RecordShape {
         if self.is_of_console() || rules.decimal.is_none() && !rules.may_group_by_points {
             return Ok(numbers);
         }
-        for at in
-            self.field_columns.difference(&self.text_columns).filter(|at| !row.is_quoted(**at))
-        {
+        for at in self.field_columns.difference(&self.text_columns) {
+            let cell = row.cell(*at);
+            // Quotes mark a text, unless the number's comma is also the file's delimiter.
+            if row.is_quoted(*at) && (rules.may_group_by_points || !cell.contains(',')) {
+                continue;
+            }
             let refusal = |problem| {
                 format!("column {}: {problem}, with --layout export", quoted(&self.names[*at]))
             };
-            let number = rules
-                .number(row.cell(*at))
-                .map_err(refusal)?
-                .filter(|number| json::is_number(number));
-            numbers.extend(number.map(|number| (*at, number.into_owned())));
+            let (digits, exponent) = cell.split_at(cell.find(['E', 'e']).unwrap_or(cell.len()));
+            if json::is_number(&format!("1{exponent}"))
+                && let Some(digits) = rules.number(digits).map_err(refusal)?
+                && json::is_number(&digits)
+            {
+                numbers.insert(*at, format!("{digits}{exponent}"));
+            }
         }
         Ok(numbers)
     }
@@ -426,6 +438,11 @@ impl PathNode {
             member.mark_nulls(schema, &[path, &[name.as_str()]].concat());
         }
     }
+}
+
+/// Whether a cell is a number with points between its thousands, such as 2.000.000, and cannot be an IP address.
+fn is_grouped(cell: &str) -> bool {
+    cells::digits_of(cell, ',', '.').is_some() && cell.parse::<Ipv4Addr>().is_err()
 }
 
 /// Splits a column name such as `value.a["b.c"]` into the names of its path.

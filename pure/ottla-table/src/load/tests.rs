@@ -470,6 +470,15 @@ fn the_files_of_databases_keep_their_empty_texts_and_escapes() {
         decimal: Some(DecimalMark::Comma),
         ..csv()
     };
+    let large = "value.a;value.b;value.ip;value.text\n2.000.000;1,5E+03;192.168.100.200;\"1,5\"\n";
+    assert_eq!(
+        values(load(large, options.clone())),
+        [r#"{"a":2000000,"b":1.5E+03,"ip":"192.168.100.200","text":"1,5"}"#]
+    );
+    assert_eq!(
+        values(load("value.a,value.b\n\"1,5\",2\n", options.clone())),
+        [r#"{"a":1.5,"b":2}"#]
+    );
     assert_eq!(values(load(german, options)), [r#"{"a":1234,"b":1.5}"#]);
     let addresses = "value.ip;value.n\n192.168.100.200;1\n";
     assert_eq!(values(load(addresses, csv())), [r#"{"ip":"192.168.100.200","n":1}"#]);

@@ -5,6 +5,7 @@
 //! needs the load to be complete. A "round" is one ListOffsets query for all partitions.
 
 use std::convert::Infallible;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
@@ -58,6 +59,8 @@ pub(super) struct LeaderWatch<'a> {
     pub(super) registry: &'a ViewRegistry,
     pub(super) view: &'a TopicView,
     pub(super) admin: Admin<OsEnv>,
+    /// Tells the loader that the leaders answer again after a timeout, so that it replaces its connections too.
+    pub(super) has_reconnected: &'a AtomicBool,
 }
 
 impl LeaderWatch<'_> {
@@ -66,9 +69,11 @@ impl LeaderWatch<'_> {
         let mut answered_at = env.now();
         let mut upkeep_at = env.now();
         let mut leaders = TopicLeaders::new(self.node, &self.view.topic.name);
+        let mut has_timed_out = false;
         loop {
             let outcome = env.timeout(ROUND_MAX, self.round_with(&mut leaders)).await;
             if outcome.is_err() {
+                has_timed_out = true;
                 // After a network outage, a stalled connection would wait for TCP's back-off.
                 self.node.replace_client(&HttpCaller::view_reader());
                 self.admin = Admin::new(self.node.client(&HttpCaller::view_reader()));
@@ -86,6 +91,7 @@ impl LeaderWatch<'_> {
             }
             let Some(cause) = cause else {
                 answered_at = env.now();
+                self.has_reconnected.fetch_or(std::mem::take(&mut has_timed_out), SeqCst);
                 let _is_due = env.timeout(ROUND_INTERVAL, self.view.round_wanted.notified()).await;
                 continue;
             };
@@ -172,7 +178,7 @@ impl LeaderWatch<'_> {
                     log_start_offset: start.offset,
                     leader_epoch: end.leader_epoch,
                     record_epoch: -1,
-                    last_stable_offset: -1,
+                    open_transaction_offset: None,
                 }),
             }
         }

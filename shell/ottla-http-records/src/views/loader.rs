@@ -5,6 +5,8 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use hyper::StatusCode;
@@ -54,7 +56,14 @@ async fn load_repeatedly(
         let known_leaders = TopicLeaders::new(node, &view.topic.name);
         let client = node.client(&HttpCaller::view_reader());
         client.forget(&view.topic.name);
-        let mut leaders = LeaderWatch { node, registry, view, admin: Admin::new(client.clone()) };
+        let has_reconnected = &AtomicBool::new(false);
+        let mut leaders = LeaderWatch {
+            node,
+            registry,
+            view,
+            admin: Admin::new(client.clone()),
+            has_reconnected,
+        };
         let mut loader = Loader {
             node,
             registry,
@@ -71,7 +80,7 @@ async fn load_repeatedly(
         let Err(interruption) = tokio::select! {
             biased;
             outcome = leaders.run() => outcome,
-            outcome = loader.run() => outcome,
+            outcome = loader.run(has_reconnected) => outcome,
         };
         match (interruption, topics::current(node, &view.topic)) {
             (_, Err(error)) | (Interruption::End(error), _) => return error,
@@ -103,9 +112,14 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    async fn run(&mut self) -> Result<Infallible, Interruption> {
+    async fn run(&mut self, has_reconnected: &AtomicBool) -> Result<Infallible, Interruption> {
         self.wait_for(|state| !state.progress.partitions.is_empty()).await;
         loop {
+            if has_reconnected.swap(false, SeqCst) {
+                self.client = self.node.client(&HttpCaller::view_reader());
+                self.consumer = Consumer::new(self.client.clone(), consumer_options());
+                self.partitions.clear();
+            }
             self.assign_new_partitions().map_err(interruption_of)?;
             self.leaders
                 .redirect(self.node, &self.client, &mut self.consumer)
@@ -270,8 +284,8 @@ impl Loader<'_> {
             if let Some(position) = self.consumer.position(partition) {
                 state.progress.advance(index, position, counts[index]);
             }
-            state.progress.partitions[index].last_stable_offset =
-                self.consumer.end_offset(partition).unwrap_or(-1);
+            state.progress.partitions[index].open_transaction_offset =
+                self.consumer.open_transaction_offset(partition);
         }
         if state.progress.skipping_since().is_some_and(|since| self.is_past_tombstones(since)) {
             // The view may have missed a tombstone. Mark it as not loaded while the lock is held, so that no request sees its keys.

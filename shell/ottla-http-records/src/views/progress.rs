@@ -20,8 +20,8 @@ pub(super) struct PartitionProgress {
     pub(super) leader_epoch: i32,
     /// The leader epoch of the last record, or -1.
     pub(super) record_epoch: i32,
-    /// The partition's last stable offset according to the latest fetch, or -1 if it is unknown.
-    pub(super) last_stable_offset: i64,
+    /// The first offset of the oldest open transaction, according to the latest fetch.
+    pub(super) open_transaction_offset: Option<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -110,7 +110,7 @@ impl ViewProgress {
         let round = self.pending.iter().find(|round| round.number >= number)?;
         let index = self.first_lagging(round)?;
         let mut partitions = self.partitions.iter().zip(&round.high_watermarks);
-        partitions.all(|(own, end)| own.position >= *end || own.position == own.last_stable_offset).then(|| {
+        partitions.all(|(own, end)| own.position >= *end || Some(own.position) == own.open_transaction_offset).then(|| {
             let position = self.partitions[index].position;
             format!("a transaction is open at offset {position} of partition {index}, and hides the later records")
         })
@@ -137,7 +137,7 @@ mod tests {
             log_start_offset: 0,
             leader_epoch: 0,
             record_epoch: -1,
-            last_stable_offset: -1,
+            open_transaction_offset: None,
         };
         ViewProgress { partitions: load_ends.map(partition).into(), ..ViewProgress::default() }
     }
@@ -159,6 +159,15 @@ mod tests {
             completed.push(progress.completed_round);
         }
         assert_eq!(completed, [0, 3, 63, 200]);
+    }
+
+    #[test]
+    fn a_lag_is_blamed_only_on_a_transaction_that_a_fetch_has_shown() {
+        let mut progress = progress([0, 0]);
+        progress.add_round(round(1, [3, 0]));
+        assert_eq!(progress.open_transaction(1), None);
+        progress.partitions[0].open_transaction_offset = Some(0);
+        assert!(progress.open_transaction(1).unwrap().contains("at offset 0 of partition 0"));
     }
 
     #[test]
