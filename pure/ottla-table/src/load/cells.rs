@@ -14,6 +14,7 @@ pub(super) struct CellRules {
     pub(super) decimal: Option<DecimalMark>,
     /// Whether points may separate thousands, as in `1.234`. Files with semicolons often come from locales with a decimal comma.
     pub(super) may_group_by_points: bool,
+    pub(super) is_comma_separated: bool,
     pub(super) dates: Option<DateOrder>,
     pub(super) utc_offset: Option<UtcOffset>,
 }

@@ -299,14 +299,21 @@ impl RecordShape {
         for at in self.field_columns.difference(&self.text_columns) {
             let cell = row.cell(*at);
             // Quotes mark a text, unless the number's comma is also the file's delimiter.
-            if row.is_quoted(*at) && (rules.may_group_by_points || !cell.contains(',')) {
+            let needs_quotes = rules.is_comma_separated
+                && rules.decimal == Some(DecimalMark::Comma)
+                && cell.contains(',');
+            if row.is_quoted(*at) && !needs_quotes {
                 continue;
             }
             let refusal = |problem| {
                 format!("column {}: {problem}, with --layout export", quoted(&self.names[*at]))
             };
             let (digits, exponent) = cell.split_at(cell.find(['E', 'e']).unwrap_or(cell.len()));
-            if json::is_number(&format!("1{exponent}"))
+            // Digits before an exponent have no groups. From twelve digits on, a spreadsheet rounds an id to this form.
+            let is_readable = exponent.is_empty()
+                || !digits.contains('.')
+                    && exponent[1..].parse().is_ok_and(|power: i16| power < 11);
+            if is_readable
                 && let Some(digits) = rules.number(digits).map_err(refusal)?
                 && json::is_number(&digits)
             {

@@ -112,6 +112,7 @@ impl CsvSheet {
         let rules = CellRules {
             decimal: self.options.decimal,
             may_group_by_points: layout.dialect.delimiter == b';',
+            is_comma_separated: layout.dialect.delimiter == b',',
             dates: self.options.dates,
             utc_offset: self.options.utc_offset.clone(),
         };

@@ -479,6 +479,16 @@ fn the_files_of_databases_keep_their_empty_texts_and_escapes() {
         values(load("value.a,value.b\n\"1,5\",2\n", options.clone())),
         [r#"{"a":1.5,"b":2}"#]
     );
+    for options in [csv(), options.clone()] {
+        assert_eq!(
+            values(load("value.a;value.b\n1.234e-7;2\n", options)),
+            [r#"{"a":1.234e-7,"b":2}"#]
+        );
+    }
+    assert_eq!(
+        values(load("value.a\tvalue.b\n\"1,5\"\t2\n", options.clone())),
+        [r#"{"a":"1,5","b":2}"#]
+    );
     assert_eq!(values(load(german, options)), [r#"{"a":1234,"b":1.5}"#]);
     let addresses = "value.ip;value.n\n192.168.100.200;1\n";
     assert_eq!(values(load(addresses, csv())), [r#"{"ip":"192.168.100.200","n":1}"#]);
