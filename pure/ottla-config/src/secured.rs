@@ -77,6 +77,17 @@ pub fn sasl_text(layers: &Layers, listener: &str, mechanism: &str, key: &str) ->
     own.or_else(|| resolve::broker_text(layers, &format!("{}{key}", listener_prefix(listener))))
 }
 
+/// The claim from which a listener takes the groups of a token's user.
+pub fn groups_claim(layers: &Layers, listener: &str) -> Option<String> {
+    let text = sasl_text(layers, listener, "OAUTHBEARER", "ottla.oauthbearer.groups.claim.name")?;
+    Some(text.trim().to_owned()).filter(|name| !name.is_empty())
+}
+
+/// Whether the users of any listener can have groups.
+pub fn has_groups(layers: &Layers) -> bool {
+    protocols(layers).keys().any(|listener| groups_claim(layers, listener).is_some())
+}
+
 /// The name of a key for one mechanism of one listener.
 pub fn mechanism_key(listener: &str, mechanism: &str, key: &str) -> String {
     format!("{}{}.{key}", listener_prefix(listener), mechanism.to_ascii_lowercase())

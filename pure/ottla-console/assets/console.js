@@ -1,6 +1,6 @@
 // Starts the parts that every page has.
 import { startActions } from './actions.js'
-import { find, recall, remember } from './dom.js'
+import { find, on, placed, post, recall, remember } from './dom.js'
 import { startLive } from './live.js'
 import { startPlots } from './plots.js'
 import { isUtc, localize } from './times.js'
@@ -20,6 +20,12 @@ zone.addEventListener('change', () => {
 const theme = find(document, '#theme', HTMLSelectElement)
 theme.value = recall('theme')
 theme.addEventListener('change', () => remember('theme', (document.documentElement.dataset.theme = theme.value)))
+
+on('click', '#log-out', async button => {
+  const response = await post('/console/logout', {}).catch(() => null)
+  if (response?.ok) location.assign(placed('/console/logged-out'))
+  else button.textContent = 'Still logged in. Try again'
+})
 
 document.addEventListener('keydown', event => {
   const search = document.querySelector('main input[type=search]')

@@ -49,7 +49,21 @@ pub struct PageContext {
     pub version: String,
     /// The name of the logged-in user, or `None` if there is no login.
     pub user: Option<String>,
+    pub groups: Vec<String>,
+    /// The user has come through the identity provider, and so can log out.
+    pub has_session: bool,
+    /// A problem with the login.
+    pub warning: Option<&'static str>,
     pub is_read_only: bool,
+}
+
+/// The page after a logout or a failed sign-on.
+#[derive(Template)]
+#[template(path = "login.html")]
+pub struct LoginPage<'a> {
+    pub title: &'a str,
+    pub message: &'a str,
+    pub has_passwords: bool,
 }
 
 #[derive(Template)]
@@ -89,7 +103,14 @@ impl PageContext {
             400..500 => "This request does not work",
             _ => "The cluster cannot answer",
         };
-        let content = FailurePage { title, message }.to_string();
+        self.without_section(title, FailurePage { title, message }.to_string())
+    }
+
+    pub fn login(&self, page: &LoginPage<'_>) -> String {
+        self.without_section(page.title, page.to_string())
+    }
+
+    fn without_section(&self, title: &str, content: String) -> String {
         ConsoleLayout { visit: self, section: None, title, script: None, style: None, content }
             .to_string()
     }

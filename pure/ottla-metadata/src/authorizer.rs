@@ -7,16 +7,18 @@
 //! 4. An ACL allows it.
 //! 5. The resource has no ACL for any client: `allow.everyone.if.no.acl.found` decides.
 //! 6. It is denied.
+//!
+//! A user's groups count in the rules 1 and 4, so they can only add rights (ADR 65).
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ottla_config::BrokerConfig;
-use ottla_protocol::acl::{AclOperation, AclPermission, AclResourceType};
+use ottla_protocol::acl::{AclOperation, AclPermission, AclResourceType, GROUP_PREFIX};
 use smallvec::SmallVec;
 
-use crate::image::{Acl, AclSubject, MetadataImage};
+use crate::image::{Acl, AclSubject, MetadataImage, UserGroups};
 
 /// Message of SECURITY_DISABLED.
 pub const NO_AUTHORIZER: &str =
@@ -58,8 +60,46 @@ impl Authorizer {
                 || (kind, name) == NODE_PRINCIPAL,
             allows_without_acl: self.allows_without_acl,
             principal,
+            groups: UserGroups::default(),
             host: host.to_canonical(),
         }
+    }
+
+    /// Like [`Self::requester`], for a member of `groups`.
+    pub fn member(&self, kind: &str, name: &str, groups: &UserGroups, host: IpAddr) -> Requester {
+        let mut requester = self.requester(kind, name, host);
+        if !groups.is_empty() {
+            requester.is_super_user |=
+                self.super_users.iter().any(|principal| groups.has_principal(principal));
+            requester.groups = groups.clone();
+        }
+        requester
+    }
+
+    /// The groups of which each alone gives the requester a right that the user would otherwise lack.
+    pub fn granting_groups<'a>(
+        &self,
+        requester: &'a Requester,
+        has_right: impl Fn(&Requester) -> bool,
+    ) -> Vec<&'a str> {
+        let principal = requester.principal();
+        let (kind, name) = principal.split_once(':').unwrap_or_default();
+        let has_right_with = |group: Option<&str>| {
+            has_right(&self.member(kind, name, &UserGroups::new(group), requester.host))
+        };
+        if requester.groups.is_empty() || has_right_with(None) {
+            return Vec::new();
+        }
+        requester.groups.names().filter(|group| has_right_with(Some(group))).collect()
+    }
+
+    /// The groups that an ACL or `super.users` names. Scans every ACL.
+    pub fn named_groups<'a>(&'a self, image: &'a MetadataImage) -> BTreeSet<&'a str> {
+        let super_users =
+            self.super_users.iter().filter_map(|principal| str::from_utf8(principal).ok());
+        let principals =
+            image.acls.iter().map(|(_, acl)| acl.principal.as_str()).chain(super_users);
+        principals.filter_map(|principal| principal.strip_prefix(GROUP_PREFIX)).collect()
     }
 }
 
@@ -67,6 +107,7 @@ impl Authorizer {
 #[derive(Debug, Clone)]
 pub struct Requester {
     principal: SmallVec<[u8; 64]>,
+    groups: UserGroups,
     host: IpAddr,
     is_super_user: bool,
     allows_without_acl: bool,
@@ -176,6 +217,6 @@ impl Requester {
     }
 
     fn subject(&self) -> AclSubject<'_> {
-        AclSubject { principal: &self.principal, host: self.host }
+        AclSubject { principal: &self.principal, groups: self.groups.principals(), host: self.host }
     }
 }

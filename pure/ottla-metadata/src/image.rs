@@ -22,6 +22,7 @@ mod scram;
 mod tokens;
 mod topics;
 
+pub use acls::UserGroups;
 pub use acls::{Acl, AclSelector, Acls};
 pub(crate) use acls::{AclSubject, HostPattern};
 pub use brokers::{BrokerRegistration, Brokers, ListenerEndpoint, SupportedRange};

@@ -10,6 +10,26 @@ pub const MATCH: i8 = 2;
 pub const WILDCARD: &str = "*";
 /// Stands for all principals.
 pub const ALL_USERS: &str = "User:*";
+/// The beginning of the principal of a group of users. Apache Kafka stores such ACLs, but applies them to nobody.
+pub const GROUP_PREFIX: &str = "Group:";
+
+/// Checks an ACL's principal, if it is that of a group of users.
+///
+/// # Errors
+/// If the ACL would not do what it says.
+pub fn check_group_principal(
+    principal: &str,
+    permission: AclPermission,
+) -> Result<(), &'static str> {
+    match principal.strip_prefix(GROUP_PREFIX) {
+        Some("" | WILDCARD) => Err("name one group; the user * stands for everybody"),
+        Some(_) if permission == AclPermission::Deny => Err(GROUPS_ONLY_GRANT),
+        _ => Ok(()),
+    }
+}
+
+/// The reason why an ACL cannot deny a group of users.
+pub const GROUPS_ONLY_GRANT: &str = "an ACL cannot deny a group, because a token that lacks the group would escape it; deny its users";
 /// Name of the only resource of type [`AclResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 

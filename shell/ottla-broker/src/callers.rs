@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
-use ottla_metadata::authorizer::{DecidingRule, NODE_PRINCIPAL};
-use ottla_metadata::image::MetadataImage;
+use ottla_metadata::authorizer::{Authorizer, DecidingRule, NODE_PRINCIPAL, Requester};
+use ottla_metadata::image::{MetadataImage, UserGroups};
 use ottla_metadata::quota::QuotaKind;
 use ottla_protocol::Str;
 use ottla_protocol::acl::{AclOperation, AclResourceType};
@@ -25,7 +25,9 @@ use crate::security::audit::AuditEvent;
 
 mod clients;
 mod logins;
+mod sign_on;
 
+pub use crate::security::issuer::claim_rules;
 pub use logins::{CallerLogin, CallerRefusal, Credentials, login_listener};
 
 /// The client id of all HTTP callers, in quotas and in the audit log.
@@ -45,6 +47,7 @@ pub struct CallerGateway<E: Env> {
 pub struct HttpCaller {
     kind: &'static str,
     name: Str,
+    groups: UserGroups,
     host: IpAddr,
     client_id: &'static str,
 }
@@ -60,6 +63,7 @@ impl HttpCaller {
         HttpCaller {
             kind,
             name: Str::from_static(name),
+            groups: UserGroups::default(),
             host: Ipv4Addr::LOCALHOST.into(),
             client_id: CLIENT_ID,
         }
@@ -71,9 +75,15 @@ impl HttpCaller {
     }
 
     fn user(name: &str, host: IpAddr) -> HttpCaller {
+        HttpCaller::member(name, &[], host)
+    }
+
+    /// A user who belongs to these groups.
+    pub fn member(name: &str, groups: &[String], host: IpAddr) -> HttpCaller {
         HttpCaller {
             kind: "User",
             name: Str::copy_from(name),
+            groups: UserGroups::new(groups),
             host: host.to_canonical(),
             client_id: CLIENT_ID,
         }
@@ -84,8 +94,20 @@ impl HttpCaller {
         &self.name
     }
 
+    pub fn groups(&self) -> impl Iterator<Item = &str> {
+        self.groups.names()
+    }
+
+    fn requester(&self, authorizer: &Authorizer) -> Requester {
+        authorizer.member(self.kind, &self.name, &self.groups, self.host)
+    }
+
     fn principal(&self) -> Principal {
-        Principal { kind: Str::from_static(self.kind), ..Principal::user(self.name.clone()) }
+        Principal {
+            kind: Str::from_static(self.kind),
+            groups: self.groups.clone(),
+            ..Principal::user(self.name.clone())
+        }
     }
 }
 
@@ -146,7 +168,7 @@ impl<E: Env> CallerGateway<E> {
         resource: (AclResourceType, &str),
     ) -> bool {
         self.node().security.authorizer.as_ref().is_none_or(|authorizer| {
-            let requester = authorizer.requester(caller.kind, &caller.name, caller.host);
+            let requester = caller.requester(authorizer);
             requester.may(&self.image(), operation, resource.0, resource.1)
         })
     }
@@ -159,7 +181,7 @@ impl<E: Env> CallerGateway<E> {
         kind: AclResourceType,
     ) -> bool {
         self.node().security.authorizer.as_ref().is_none_or(|authorizer| {
-            let requester = authorizer.requester(caller.kind, &caller.name, caller.host);
+            let requester = caller.requester(authorizer);
             requester.may_on_some(&self.image(), operation, kind)
         })
     }
@@ -167,11 +189,11 @@ impl<E: Env> CallerGateway<E> {
     /// Whether the ACLs allow an operation to any user, and by which rule. `None` if this node enforces no ACLs.
     pub fn explain(
         &self,
-        (user, host): (&str, IpAddr),
+        user: &HttpCaller,
         operation: AclOperation,
         (resource_type, name): (AclResourceType, &str),
     ) -> Option<(bool, DecidingRule)> {
-        let requester = self.node().security.authorizer.as_ref()?.requester("User", user, host);
+        let requester = user.requester(self.node().security.authorizer.as_ref()?);
         let image = self.image();
         let rule = requester.deciding_rule(&image, operation, resource_type, name);
         Some((requester.may(&image, operation, resource_type, name), rule))

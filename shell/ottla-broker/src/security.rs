@@ -10,6 +10,8 @@ mod token_keys;
 
 pub(crate) mod keyring;
 
+pub(crate) mod node_users;
+
 pub(crate) mod sasl;
 
 pub(crate) mod audit;

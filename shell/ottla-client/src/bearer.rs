@@ -1,6 +1,7 @@
 //! The tokens with which a client logs in by OAUTHBEARER.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -8,12 +9,12 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_env::{Disk, Env};
 use ottla_protocol::ErrorCode;
 use ottla_sasl::jaas::LoginModule;
-use ottla_sasl::oauth::{self, WebToken};
+use ottla_sasl::oauth::{self, WebToken, url_encoded};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::error::{Error, Result};
-use crate::issuer::{IssuerUrl, complaint};
+use crate::issuer::{IssuerUrl, StoredLogin, complaint};
 
 const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
 
@@ -32,6 +33,8 @@ enum BearerSource {
     Caller(TokenFunction),
     /// A file with a token. Another program keeps it current, so each login reads it.
     File(IssuerUrl),
+    /// The file of `ottla login`, with a refresh token.
+    Stored(PathBuf),
     /// The client credentials grant (RFC 6749, section 4.4).
     Issuer {
         url: IssuerUrl,
@@ -54,6 +57,16 @@ impl BearerLogin {
     pub fn from_fn(token: impl Fn() -> String + Send + Sync + 'static) -> BearerLogin {
         let source = BearerSource::Caller(TokenFunction(Arc::new(token)));
         BearerLogin { source, extensions: Vec::new(), held: Arc::default() }
+    }
+
+    /// Presents the ID token that `ottla login` has stored in this file, and refreshes it.
+    #[doc(hidden)]
+    pub fn from_stored_login(path: PathBuf) -> BearerLogin {
+        BearerLogin {
+            source: BearerSource::Stored(path),
+            extensions: Vec::new(),
+            held: Arc::default(),
+        }
     }
 
     /// Reads the settings of Kafka's Java client. As there, keys win over options of the login module.
@@ -132,6 +145,22 @@ impl BearerLogin {
                     .map_err(|_| unreadable("save the file as UTF-8".to_owned()))?;
                 text.trim_start_matches('\u{feff}').to_owned()
             }
+            BearerSource::Stored(path) => {
+                Box::pin(StoredLogin::current_token(env, path)).await.map_err(|error| {
+                    if error.is_temporary {
+                        return Error::Disconnected {
+                            address: "the identity provider".to_owned(),
+                            reason: error.message,
+                        };
+                    }
+                    let message = format!("{}; run `ottla login`", error.message);
+                    Error::answer(
+                        ErrorCode::SaslAuthenticationFailed.code(),
+                        "renew the login".to_owned(),
+                        Some(&message),
+                    )
+                })?
+            }
             BearerSource::Issuer { url, authorization, form, secrets } => {
                 let mut held = self.held.lock().await;
                 let current = match held.take().filter(|(_, until_ms)| env.wall_ms() < *until_ms) {
@@ -182,14 +211,6 @@ async fn request<E: Env>(
     let stated_ms = answer["expires_in"].as_i64().map(|seconds| seconds.saturating_mul(1000));
     let own_ms = || Some(WebToken::parse(token).ok()?.expires_at_ms()?.saturating_sub(now_ms));
     Ok((token.to_owned(), now_ms + stated_ms.or_else(own_ms).unwrap_or(0) / 5 * 4))
-}
-
-fn url_encoded(text: &str) -> String {
-    let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encoded).collect()
 }
 
 /// Compares the settings.

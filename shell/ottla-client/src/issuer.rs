@@ -9,8 +9,12 @@ use ottla_env::{Disk, Env};
 use ottla_tls::{STORE_BYTES_MAX, TlsSettings, handshake_failure};
 use serde_json::Value;
 
+mod openid;
+mod stored_login;
 mod web;
 
+pub use openid::{OpenIdClient, ProviderError};
+pub use stored_login::StoredLogin;
 use web::WebEndpoint;
 
 use crate::web::WebAddress;
@@ -53,7 +57,7 @@ impl IssuerUrl {
         }
     }
 
-    /// Returns the status and the document. With `post`, sends that `Authorization` header and that form.
+    /// Returns the status and the document. With `post`, sends that `Authorization` header and that form, each unless it is empty.
     ///
     /// # Errors
     /// If there is no complete response in time.

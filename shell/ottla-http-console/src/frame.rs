@@ -14,6 +14,7 @@ use ottla_http::answer::{self, HTML, HttpResponse, JSON};
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::route::{HttpRoute, RouteRight};
+use ottla_http::sign_on::{ClaimedGroups, SignOnSession};
 use ottla_http::sites;
 use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_table::export;
@@ -107,10 +108,25 @@ fn visit(call: &HttpCall) -> HttpResult<PageContext> {
     let config = call.node()?.gateway.config();
     Ok(PageContext {
         node_id: Some(config.node_id),
-        version: NodeBuild::own().to_string(),
         user: call.login.as_ref().map(|login| login.caller.name().to_owned()),
         is_read_only: config.ottla.console_read_only,
+        groups: call.caller.groups().map(str::to_owned).collect(),
+        ..session_context(&call.head)
     })
+}
+
+/// The frame of a page as far as the request alone tells it.
+pub(crate) fn session_context(head: &Parts) -> PageContext {
+    let session = head.extensions.get::<SignOnSession>();
+    PageContext {
+        version: NodeBuild::own().to_string(),
+        user: session.map(|session| session.user.clone()),
+        groups: session.map(|session| session.groups.names.clone()).unwrap_or_default(),
+        has_session: session.is_some(),
+        warning: session
+            .and_then(|session| session.groups.are_omitted.then_some(ClaimedGroups::OMITTED)),
+        ..PageContext::default()
+    }
 }
 
 /// Creates the route for a change. With `?preview=true` the change is only planned.
@@ -135,16 +151,21 @@ where
     HttpRoute::new((Method::POST, pattern), right, summary, serve)
 }
 
-/// Parses the JSON body of a form, and rejects requests from other sites (CSRF). An HTML form of another site cannot send the
-/// content type `application/json`.
+/// Parses the JSON body of a form.
 pub(super) fn form_of(call: &HttpCall) -> HttpResult<ActionForm> {
+    check_form_headers(call)?;
+    call.json()
+}
+
+/// Rejects requests from other sites (CSRF). An HTML form of another site cannot send the content type `application/json`.
+pub(super) fn check_form_headers(call: &HttpCall) -> HttpResult<()> {
     if !matches!(call.header("sec-fetch-site"), None | Some("same-origin")) {
         return Err(HttpError::new(403, "only the console's own pages may send its forms"));
     }
     if !call.header(CONTENT_TYPE).is_some_and(|media_type| media_type.starts_with(JSON)) {
         return Err(HttpError::new(415, "send the form as application/json"));
     }
-    call.json()
+    Ok(())
 }
 
 async fn preview_or_apply(

@@ -6,8 +6,6 @@
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
-use ottla_client::NodeBuild;
-use ottla_console::layout::PageContext;
 use ottla_http::{BrowserPages, FailureWriter, RouteTable};
 
 mod stats;
@@ -15,6 +13,8 @@ mod stats;
 mod change;
 
 mod frame;
+
+mod sign_on;
 
 mod health;
 
@@ -52,6 +52,7 @@ pub fn add_routes(table: &mut RouteTable) {
         Some(BrowserPages { path: "/console", assets: "/console/assets/", guards, failure });
     let routes = &mut table.routes;
     routes.push(frame::assets());
+    routes.extend(sign_on::routes());
     routes.extend(overview::routes());
     routes.extend(topics::routes());
     let watches = std::sync::Arc::default();
@@ -74,9 +75,6 @@ fn guards() -> HeaderMap {
 
 fn failure(head: &Parts) -> FailureWriter {
     let place = frame::place_of(head);
-    Box::new(move |error| {
-        let version = NodeBuild::own().to_string();
-        let visit = PageContext { version, ..PageContext::default() };
-        place.make_relative(visit.failure(error.status.as_u16(), &error.message))
-    })
+    let visit = frame::session_context(head);
+    Box::new(move |error| place.make_relative(visit.failure(error.status.as_u16(), &error.message)))
 }

@@ -1,22 +1,31 @@
 //! Authenticates the caller of a request, and enforces the permission that its route requires.
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HeaderValue};
-use ottla_broker::callers::{CallerLogin, CallerRefusal, Credentials, login_listener};
+use hyper::http::request::Parts;
+use ottla_broker::callers::{CallerLogin, CallerRefusal, Credentials, HttpCaller, login_listener};
 use ottla_config::{BrokerConfig, secured};
 use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 
+use crate::answer::{self, HttpResponse};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
 use crate::peer::HttpPeer;
 use crate::route::RouteRight;
+use crate::sign_on::{PASSWORD_PATH, SignOn, SignOnSession};
 use crate::sites::{self, SiteRules};
 use crate::started::StartedNode;
+
+/// The error code of a 401 for which a browser must not ask for a password.
+pub(crate) const SESSION_ENDED: u32 = 40102;
 
 /// The settings for authentication and authorization. None of them changes while the node runs.
 pub(crate) struct AdmissionRules {
     pub(crate) sites: SiteRules,
+    pub(crate) sign_on: Option<Arc<SignOn>>,
     /// The node has neither authentication nor ACLs.
     is_unguarded: bool,
     /// At least one listener authenticates users.
@@ -26,7 +35,11 @@ pub(crate) struct AdmissionRules {
 }
 
 impl AdmissionRules {
-    pub(crate) fn new(config: &BrokerConfig, sites: SiteRules) -> AdmissionRules {
+    pub(crate) fn new(
+        config: &BrokerConfig,
+        sites: SiteRules,
+        sign_on: Option<SignOn>,
+    ) -> AdmissionRules {
         let has_logins = config.served_listeners().filter(|one| !one.is_controller).any(|one| {
             let asks =
                 secured::tls_text(&config.layers, &one.name, one.protocol, "ssl.client.auth");
@@ -36,11 +49,45 @@ impl AdmissionRules {
         });
         AdmissionRules {
             sites,
+            sign_on: sign_on.map(Arc::new),
             is_unguarded: !has_logins && !config.has_authorizer(),
             has_users: login_listener(config).is_some(),
             allows_anonymous: config.ottla.http_anonymous,
             metrics_need_login: config.ottla.http_metrics_login,
         }
+    }
+
+    /// Adds the session of the sign-on to a request for the console. No other route accepts its cookie, because only the console's
+    /// forms are protected against other sites. A password or a token in the request wins.
+    pub(crate) fn attach_session(&self, head: &mut Parts) {
+        if let Some(sign_on) = &self.sign_on
+            && self.authorization(head).is_none()
+            && head.uri.path() != PASSWORD_PATH
+            && let Some(session) = sign_on.session(&head.headers)
+        {
+            head.extensions.insert(session);
+        }
+    }
+
+    /// The response to a browser that asks for the console without any login, if the node has sign-on.
+    pub(crate) fn ask_for_sign_on(&self, call: &HttpCall) -> HttpResult<Option<HttpResponse>> {
+        let Some(sign_on) = &self.sign_on else { return Ok(None) };
+        let head = &call.head;
+        let has_login = head.extensions.get::<SignOnSession>().is_some()
+            || self.authorization(head).is_some()
+            || call.peer.certified.is_some();
+        if has_login || call.pattern == PASSWORD_PATH {
+            Ok(None)
+        } else if sites::is_from_script(&head.headers) {
+            Err(HttpError::new(SESSION_ENDED, "the session has ended"))
+        } else {
+            Ok(answer::is_html_wanted(&head.headers).then(|| sign_on.redirect_to_login(call)))
+        }
+    }
+
+    /// Clients that are set up for another server send a password even to a node without users.
+    fn authorization<'a>(&self, head: &'a Parts) -> Option<&'a HeaderValue> {
+        if self.has_users { head.headers.get(AUTHORIZATION) } else { None }
     }
 
     /// Sets the caller of `call`.
@@ -58,9 +105,13 @@ impl AdmissionRules {
         let node = call.node()?.clone();
         let is_open = right != RouteRight::Metrics
             && (self.allows_anonymous || self.is_unguarded && call.peer.is_private);
-        // Clients that are set up for another server send a password even to a node without users.
-        let header = call.head.headers.get(AUTHORIZATION).filter(|_| self.has_users);
-        call.login = log_in(&node, &call.peer, header).await?;
+        call.login = match call.head.extensions.get::<SignOnSession>() {
+            Some(SignOnSession { user, groups, end_ms }) => Some(CallerLogin::until(
+                HttpCaller::member(user, &groups.names, call.peer.address.ip()),
+                *end_ms,
+            )),
+            None => log_in(&node, &call.peer, self.authorization(&call.head)).await?,
+        };
         match &call.login {
             Some(login) => call.caller = login.caller.clone(),
             None if is_open => self.sites.check_host(&call.head.headers)?,

@@ -13,7 +13,7 @@ use hyper::{Method, Request, StatusCode};
 use ottla_broker::callers::HttpCaller;
 use ottla_env::os::OsEnv;
 
-use crate::admission::AdmissionRules;
+use crate::admission::{AdmissionRules, SESSION_ENDED};
 use crate::answer::{self, HTML, HttpBody, HttpResponse, JSON, TEXT};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
@@ -51,6 +51,9 @@ impl HttpDispatcher {
     ) -> HttpResponse {
         let (mut head, body) = request.into_parts();
         self.prefixes.remove(&mut head);
+        if self.table.pages_at(head.uri.path()).is_some() {
+            self.rules.attach_session(&mut head);
+        }
         let path = head.uri.path().trim_end_matches('/');
         let method = if head.method == Method::HEAD { &Method::GET } else { &head.method };
         let route =
@@ -116,6 +119,12 @@ impl HttpDispatcher {
             peer,
             head,
         };
+        if route.right != RouteRight::Open
+            && self.table.pages_at(route.pattern).is_some()
+            && let Some(redirect) = self.rules.ask_for_sign_on(&call)?
+        {
+            return Ok(redirect);
+        }
         match &self.own_memory {
             Some(_) => self.rules.sites.check_host(&call.head.headers)?,
             None => self.rules.admit(route.right, &mut call).await?,
@@ -240,7 +249,7 @@ fn failure(error: &HttpError, media_type: Option<&'static str>) -> HttpResponse 
         None => answer::whole(TEXT, format!("{}\n", error.message)),
     };
     let extra = match error.status {
-        StatusCode::UNAUTHORIZED => {
+        StatusCode::UNAUTHORIZED if error.code != SESSION_ENDED => {
             Some((header::WWW_AUTHENTICATE, r#"Basic realm="Ottla", charset="UTF-8""#))
         }
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {

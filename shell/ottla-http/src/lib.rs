@@ -42,6 +42,8 @@ pub mod sites;
 
 mod prefix;
 
+pub mod sign_on;
+
 mod admission;
 
 mod openapi;

@@ -20,6 +20,7 @@ use crate::dispatch::HttpDispatcher;
 use crate::memory::HttpMemory;
 use crate::prefix::PathPrefixes;
 use crate::scrapes::MirrorPage;
+use crate::sign_on::SignOn;
 use crate::sites::SiteRules;
 use crate::slots::PendingConnections;
 use crate::started::StartedNode;
@@ -50,8 +51,9 @@ impl HttpServer {
         env: &OsEnv,
         config: &BrokerConfig,
         table: Arc<RouteTable>,
+        sign_on: Option<SignOn>,
     ) -> Result<Option<Self>, String> {
-        Self::open(env, config, table, None).await
+        Self::open(env, config, table, sign_on, None).await
     }
 
     /// Serves all routes to everybody. `config` has the addresses, the keystore and the allowed sites.
@@ -63,13 +65,14 @@ impl HttpServer {
         config: &BrokerConfig,
         table: Arc<RouteTable>,
     ) -> Result<Option<Self>, String> {
-        Self::open(env, config, table, Some(HttpMemory::new(OWN_MEMORY_BYTES))).await
+        Self::open(env, config, table, None, Some(HttpMemory::new(OWN_MEMORY_BYTES))).await
     }
 
     async fn open(
         env: &OsEnv,
         config: &BrokerConfig,
         table: Arc<RouteTable>,
+        sign_on: Option<SignOn>,
         own_memory: Option<Arc<HttpMemory>>,
     ) -> Result<Option<Self>, String> {
         let wanted = http_addresses(&config.ottla.http_listen).unwrap_or_default();
@@ -104,8 +107,9 @@ impl HttpServer {
         });
         let own_hosts = wanted.iter().map(|one| one.host.clone()).chain(env.host_name());
         let own_hosts = own_hosts.chain(advertised.transpose()?);
-        let rules = AdmissionRules::new(config, SiteRules::new(env, config, own_hosts));
-        let console_url = listeners.first().filter(|_| table.pages.is_some() && config.is_broker());
+        let has_console = table.pages.is_some() && config.is_broker();
+        let rules = AdmissionRules::new(config, SiteRules::new(env, config, own_hosts), sign_on);
+        let console_url = if has_console { listeners.first() } else { None };
         let console_url = console_url.map(|(one, (address, _))| url_of(one, *address));
         let prefixes = PathPrefixes::new(config, &table.routes)?;
         let dispatcher = Arc::new(HttpDispatcher {
@@ -142,9 +146,12 @@ impl HttpServer {
     /// Begins to serve the routes that need a node that has started. `mirror` adds to its metrics, and routes find `parts`
     /// in [`StartedNode::parts`]. Only the first call has an effect.
     pub fn attach(&self, broker: &Broker<OsEnv>, mirror: Option<MirrorPage>, parts: Extensions) {
-        let HttpDispatcher { env, table, started, .. } = &*self.dispatcher;
+        let HttpDispatcher { env, table, started, rules, .. } = &*self.dispatcher;
         started.get_or_init(|| {
             let mut node = StartedNode::new(env, broker, mirror, parts);
+            if let Some(sign_on) = &rules.sign_on {
+                node.parts.insert(Arc::clone(sign_on));
+            }
             table.starts.iter().for_each(|start| start(&mut node));
             Arc::new(node)
         });

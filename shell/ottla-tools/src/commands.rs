@@ -10,8 +10,8 @@ use crate::exit::Exit;
 use crate::{position, template, text_input};
 
 mod failure;
-mod login;
 mod profiles;
+mod login;
 mod connection;
 #[cfg(feature = "commands")]
 mod registry;
@@ -49,6 +49,8 @@ pub mod names;
 pub mod perf;
 #[cfg(feature = "commands")]
 pub mod produce;
+#[cfg(feature = "commands")]
+pub mod sign_on;
 #[cfg(feature = "commands")]
 pub mod profile;
 #[cfg(feature = "commands")]

@@ -102,6 +102,12 @@ pub(crate) enum Command {
     #[command(subcommand, alias = "profiles")]
     #[cfg(feature = "tools")]
     Profile(ProfileCommand),
+    /// Log in at your company's identity provider, for the commands of a profile.
+    #[cfg(feature = "tools")]
+    Login(ottla_tools::commands::sign_on::LogIn),
+    /// End the login of a profile.
+    #[cfg(feature = "tools")]
+    Logout(ottla_tools::commands::sign_on::LoginProfile),
     /// Explain, list and check a node's settings; get and set those of a running cluster.
     #[command(subcommand)]
     Config(ConfigCommand),

@@ -102,6 +102,10 @@ fn run(cli: Cli) -> Exit {
         Some(Command::Cert(command)) => commands::cert::run(command),
         #[cfg(feature = "tools")]
         Some(Command::Profile(command)) => commands::profile::run(&command),
+        #[cfg(feature = "tools")]
+        Some(Command::Login(flags)) => commands::sign_on::log_in(&flags),
+        #[cfg(feature = "tools")]
+        Some(Command::Logout(flags)) => commands::sign_on::log_out(&flags),
         Some(Command::Health(flags)) => health::run(&flags),
         Some(Command::Config(command)) => config_command::run(&command),
         Some(Command::Completion { shell }) => manuals::completion(&shell),

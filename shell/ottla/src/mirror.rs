@@ -58,7 +58,7 @@ async fn copy(env: &OsEnv, flags: &MirrorFlags) -> Result<(), (Exit, String)> {
     let table = RouteTable { routes: monitoring::mirror_routes(&metrics), ..RouteTable::default() };
     let _http = match flags.metrics.as_deref().map(http_config).transpose().map_err(usage)? {
         Some(config) => {
-            HttpServer::start(env, &config, Arc::new(table)).await.map_err(|fault| {
+            HttpServer::start(env, &config, Arc::new(table), None).await.map_err(|fault| {
                 failed(fault.replace(HTTP_KEY, "--metrics").replace(", or to off", ""))
             })?
         }

@@ -12,6 +12,7 @@ use ottla_env::Env;
 use ottla_env::os::{self, OsEnv, ShutdownSignals};
 use ottla_env::store::Store;
 use ottla_http::HttpServer;
+use ottla_http::sign_on::SignOn;
 use ottla_tools::exit::Exit;
 use ottla_tools::output::announce;
 
@@ -235,7 +236,8 @@ async fn prepare(
     let backup = NodeBackup::read(env, config)?;
     let tier = features::tier_store(env, config)?;
     let mirror = NodeMirror::read(env, config)?;
-    let http = match HttpServer::start(env, config, features::routes(config)).await {
+    let sign_on = SignOn::open(env, config).await?;
+    let http = match HttpServer::start(env, config, features::routes(config), sign_on).await {
         // If only the image's default HTTP port fails, run without HTTP. Containers on the host's network compete for that port.
         Err(error) if container::is_default(config, "ottla.http.listen") => {
             tracing::warn!("this node runs without metrics and health checks: {error}");

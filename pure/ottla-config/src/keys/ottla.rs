@@ -150,6 +150,23 @@ keys! {
         console_read_only: bool = "false", Check::Any, "ottla.console.read.only", ReadOnly, Medium;
         /// Whether the console offers records as files.
         console_downloads: bool = "true", Check::Any, "ottla.console.downloads.enable", ReadOnly, Low;
+        /// URL of the OpenID provider at which people log in to the console, such as `https://id.example.com/realms/shop`.
+        console_oidc_issuer: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.issuer", ReadOnly, Medium;
+        /// The console's client id at the OpenID provider.
+        console_oidc_client_id: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.client.id", ReadOnly, Medium;
+        /// URL at which browsers reach this node or its proxy, such as `https://kafka.example.com`. The provider must allow a
+        /// redirect to `/console/login/callback` below it.
+        console_oidc_url: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.url", ReadOnly, Medium;
+        /// Scopes that the console asks for, separated by spaces. By default those of `openid profile email groups` that the
+        /// provider offers.
+        console_oidc_scope: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.scope", ReadOnly, Low;
+        /// PEM file with the CAs that the OpenID provider's certificate may come from. By default those of the system.
+        console_oidc_truststore: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.truststore.location", ReadOnly, Low;
+        /// Time after which a session of the console passes through the OpenID provider again.
+        console_session_ms: i64 = "3600000", at_least(1000), "ottla.console.session.ms", ReadOnly, Low;
+        /// YAML files or folders that a broker applies at its start, as `ottla apply` does, before it reports that it is ready. It
+        /// makes no change that costs records.
+        apply_files: Vec<String> = "", Check::Any, "ottla.apply.file", ReadOnly, Medium;
         /// Brokers of another cluster, to which this node copies topics as `ottla mirror` does. If several nodes of a
         /// cluster have it, one copies and the others stand by.
         mirror_to: Option<String> = null, Check::NonEmpty, "ottla.mirror.to", ReadOnly, Medium;
@@ -204,6 +221,14 @@ keys! {
         /// Whether OAUTHBEARER accepts tokens without a signature, on listeners without
         /// sasl.oauthbearer.jwks.endpoint.url. Every client can then log in as any user.
         Boolean "ottla.oauthbearer.allow.unsecured" = "false", Check::Any, ReadOnly, Low;
+        /// The claim of an OAuth token that lists the user's groups, such as `groups` or `realm_access.roles`. The user gets what
+        /// ACLs allow to `Group:NAME`. Set it on controllers too.
+        String "ottla.oauthbearer.groups.claim.name" = null, Check::Any, ReadOnly, Medium;
+        /// The console's client secret at the OpenID provider. A public client has none.
+        Password "ottla.console.oidc.client.secret" = null, Check::Any, ReadOnly, Medium;
+        /// A random text of at least 32 characters that encrypts the console's cookies. All nodes need the same. A new one ends all
+        /// sessions.
+        Password "ottla.console.session.secret" = null, Check::Any, ReadOnly, Medium;
         /// SCRAM users of a new cluster: `user_ann="her password" user_bob="his"`. The first active controller stores
         /// them. An existing cluster keeps its users.
         Password "ottla.scram.first.users" = null, Check::Any, ReadOnly, Low;

@@ -70,6 +70,8 @@ pub struct QuotaLine {
 #[template(path = "rights.html")]
 pub struct RightsPage {
     pub user: String,
+    /// The names of the user's groups, separated by semicolons or commas.
+    pub groups: String,
     pub operation: String,
     pub resource_type: String,
     pub name: String,

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_config::secured;
 use ottla_protocol::acl::{
-    AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME,
+    AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME, GROUP_PREFIX,
+    GROUPS_ONLY_GRANT,
 };
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::create_acls_response::AclCreationResult;
@@ -46,10 +48,11 @@ pub(super) fn create(
         );
         return ControllerDecision::refuse(ErrorCode::PolicyViolation, message);
     }
+    let has_groups = secured::has_groups(&soft.config.layers);
     let mut new = BTreeSet::new();
     let mut results = Vec::new();
     for creation in &request.creations {
-        let checked = check(image, creation);
+        let checked = check(image, creation, has_groups);
         if checked.is_ok() {
             new.extend(Some(acl_of(creation)).filter(|acl| !image.acls.contains(acl)));
         }
@@ -66,7 +69,7 @@ pub(super) fn create(
 }
 
 /// Like Kafka, does not check whether the operation has a meaning for the resource type.
-fn check(image: &MetadataImage, asked: &AclCreation) -> Result<(), Refusal> {
+fn check(image: &MetadataImage, asked: &AclCreation, has_groups: bool) -> Result<(), Refusal> {
     let is_cluster = asked.resource_type == AclResourceType::Cluster.code();
     let is_network = asked.host.contains('/');
     let faults = [
@@ -92,6 +95,12 @@ fn check(image: &MetadataImage, asked: &AclCreation) -> Result<(), Refusal> {
             "The name of the cluster must be kafka-cluster.",
         ),
         (!asked.principal.contains(':'), "The principal needs a type and a name, like User:ann."),
+        (
+            has_groups
+                && asked.principal.starts_with(GROUP_PREFIX)
+                && asked.permission_type == AclPermission::Deny.code(),
+            GROUPS_ONLY_GRANT,
+        ),
         (asked.host.is_empty(), "The host is empty; * stands for all hosts."),
         (
             is_network && HostPattern::parse(&asked.host) == HostPattern::Nobody,

@@ -12,10 +12,12 @@ mod filter;
 mod host;
 mod index;
 mod name_map;
+mod user_groups;
 
 pub use filter::AclSelector;
 pub(crate) use host::HostPattern;
 pub(crate) use index::{AclIndex, AclSubject};
+pub use user_groups::UserGroups;
 
 /// One entry with Kafka's numeric codes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -137,6 +137,38 @@ impl FieldContent for NodeProcess {
     }
 }
 
+/// A group of the user for whom an Envelope is sent (ADR 65).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PrincipalGroup {
+    pub name: Str,
+}
+
+impl PrincipalGroup {
+    pub const TAG: u32 = 10000;
+
+    #[inline]
+    pub fn field(entries: &[Self]) -> RawTaggedField {
+        content::field(Self::TAG, entries)
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<Vec<Self>> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+impl FieldContent for PrincipalGroup {
+    fn put(&self, out: &mut Encoder) {
+        self.name.put(out);
+    }
+
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            name: FieldContent::take(rest)?,
+        })
+    }
+}
+
 /// The broker's disk knows nothing of a stop.
 #[derive(Debug)]
 pub enum BrokerCrashed {}

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::{IssuerKeys, decode64, encode64};
+use super::{ClaimedGroups, IssuerKeys, decode64, encode64};
 use crate::LoginRefusal::{self, Token};
 
 /// The maximum size of a token. It equals the default of `sasl.server.max.receive.size`.
@@ -32,6 +32,10 @@ pub struct ClaimRules {
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub user_claim: String,
+    /// The claim with the user's groups.
+    pub groups_claim: Option<String>,
+    /// Whether people log in at this issuer. They can often choose their names, and type any email address.
+    pub is_for_people: bool,
     pub clock_skew_ms: i64,
 }
 
@@ -39,6 +43,7 @@ pub struct ClaimRules {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenHolder {
     pub user: String,
+    pub groups: ClaimedGroups,
     /// When the session must end, in milliseconds since 1970. Always later than the time of the check.
     pub session_end_ms: i64,
 }
@@ -69,10 +74,14 @@ impl<'a> WebToken<'a> {
         rules: &ClaimRules,
         now_ms: i64,
     ) -> Result<TokenHolder, LoginRefusal> {
+        rules.check(&self.signed_claims(keys)?, now_ms)
+    }
+
+    pub(super) fn signed_claims(&self, keys: &IssuerKeys) -> Result<Value, LoginRefusal> {
         self.check_signature(keys)?;
         let claims = object(self.claims, CLAIM_VALUES_MAX)?;
         time_ms(&claims, "iat")?.ok_or(Token("has no time of issue (iat)"))?;
-        rules.check(&claims, now_ms)
+        Ok(claims)
     }
 
     /// Whether none of `keys` verifies the token's signature, so that reloading the issuer's keys might help.
@@ -100,6 +109,11 @@ impl<'a> WebToken<'a> {
         time_ms(&object(self.claims, CLAIM_VALUES_MAX).ok()?, "exp").ok()?
     }
 
+    /// The unchecked claims, for a client that holds the token.
+    pub fn unchecked_claims(&self) -> Value {
+        object(self.claims, CLAIM_VALUES_MAX).unwrap_or_default()
+    }
+
     fn check_signature(&self, keys: &IssuerKeys) -> Result<(), LoginRefusal> {
         if self.signature.is_empty() {
             return Err(Token("has no signature"));
@@ -110,7 +124,7 @@ impl<'a> WebToken<'a> {
 }
 
 impl ClaimRules {
-    fn check(&self, claims: &Value, now_ms: i64) -> Result<TokenHolder, LoginRefusal> {
+    pub(super) fn check(&self, claims: &Value, now_ms: i64) -> Result<TokenHolder, LoginRefusal> {
         let expiry_ms = time_ms(claims, "exp")?.ok_or(Token("has no expiry (exp)"))?;
         // If the token has expired and is accepted only because of the allowed clock skew, its session lasts for the rest of the
         // skew.
@@ -129,9 +143,19 @@ impl ClaimRules {
         if !self.audiences.is_empty() && !self.audiences.iter().any(is_named) {
             return Err(Token("is not for sasl.oauthbearer.expected.audience"));
         }
+        let is_unverified =
+            claims["email_verified"] == false || claims["email_verified"] == "false";
+        if self.is_for_people && self.user_claim == "email" && is_unverified {
+            return Err(Token("has an email address that the provider has not verified"));
+        }
+        let groups = self.groups_claim.as_ref().map(|name| ClaimedGroups::read(claims, name));
         match claims[&self.user_claim].as_str() {
             Some(user) if !user.trim().is_empty() && user.len() <= USER_BYTES_MAX => {
-                Ok(TokenHolder { user: user.to_owned(), session_end_ms })
+                Ok(TokenHolder {
+                    user: user.to_owned(),
+                    groups: groups.unwrap_or_default(),
+                    session_end_ms,
+                })
             }
             _ => Err(Token("names no user; check sasl.oauthbearer.sub.claim.name")),
         }

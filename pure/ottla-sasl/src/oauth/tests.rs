@@ -13,11 +13,7 @@ fn key(secret: u8) -> SigningKey {
     SigningKey::from_slice(&[&[0; 65][..], &[secret]].concat()).unwrap()
 }
 
-fn check(
-    secret: u8,
-    written: fn(&[u8]) -> Vec<u8>,
-    claims: &Value,
-) -> Result<String, LoginRefusal> {
+fn sign(secret: u8, written: fn(&[u8]) -> Vec<u8>, claims: &Value) -> (String, IssuerKeys) {
     let point = key(1).verifying_key().to_sec1_point(false);
     let (x, y) = point.as_bytes()[1..].split_at(66);
     assert_eq!(x[0], 0);
@@ -25,14 +21,66 @@ fn check(
     let keys = IssuerKeys::parse(&json!({"keys": [public]}).to_string()).unwrap();
     let signed = format!("{}.{}", encode64(r#"{"alg":"ES512"}"#), encode64(claims.to_string()));
     let signature: Signature = key(secret).sign(signed.as_bytes());
-    let token = format!("{signed}.{}", encode64(signature.to_bytes()));
-    let rules = ClaimRules {
+    (format!("{signed}.{}", encode64(signature.to_bytes())), keys)
+}
+
+fn rules() -> ClaimRules {
+    ClaimRules {
         issuer: None,
         audiences: Vec::new(),
         user_claim: "sub".into(),
+        groups_claim: None,
+        is_for_people: false,
         clock_skew_ms: 0,
+    }
+}
+
+fn check(
+    secret: u8,
+    written: fn(&[u8]) -> Vec<u8>,
+    claims: &Value,
+) -> Result<String, LoginRefusal> {
+    let (token, keys) = sign(secret, written, claims);
+    Ok(WebToken::parse(&token)?.check(&keys, &rules(), 5000)?.user)
+}
+
+#[test]
+fn an_id_token_counts_only_for_its_issuer_client_and_login() {
+    let rules = ClaimRules {
+        issuer: Some("https://id".into()),
+        audiences: vec!["ottla".into()],
+        user_claim: "email".into(),
+        groups_claim: Some("access.roles".into()),
+        is_for_people: true,
+        ..rules()
     };
-    Ok(WebToken::parse(&token)?.check(&keys, &rules, 5000)?.user)
+    let log_in = |secret, name: &str, value: Value| {
+        let mut claims = json!({"iss": "https://id", "aud": "ottla", "nonce": "n", "sub": "1", "iat": 0, "exp": 9, "access": {}});
+        claims[name] = value;
+        let (token, keys) = sign(secret, <[u8]>::to_vec, &claims);
+        let mut token = IdToken::check(&token, &keys, &rules, "n")?;
+        assert!(token.lacks_claims());
+        token.complete(
+            &json!({"sub": "1", "email": "ann@x", "access": {"roles": ["ops"]}, "exp": 99}),
+        )?;
+        token.holder(5000).map(|holder| (holder.user, holder.groups.names))
+    };
+    assert_eq!(log_in(1, "azp", json!("ottla")), Ok(("ann@x".into(), vec!["ops".into()])));
+    for (secret, name, value, reason) in [
+        (2, "azp", json!("ottla"), "signature"),
+        (1, "iss", json!("https://id/"), "issuer"),
+        (1, "aud", json!("shop"), "another client"),
+        (1, "azp", json!("shop"), "another client"),
+        (1, "nonce", json!("m"), "nonce"),
+        (1, "nonce", Value::Null, "nonce"),
+        (1, "exp", json!(4), "expired"),
+        (1, "exp", Value::Null, "no expiry"),
+        (1, "sub", json!("2"), "another user"),
+        (1, "email_verified", json!(false), "not verified"),
+    ] {
+        let refusal = log_in(secret, name, value).unwrap_err().to_string();
+        assert!(refusal.contains(reason), "{name}: {refusal}");
+    }
 }
 
 #[test]

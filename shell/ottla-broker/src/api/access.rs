@@ -52,7 +52,8 @@ impl RequestAccess {
         key: ApiKey,
     ) -> Option<Box<Self>> {
         let &RequestContext { ref principal, peer, version, is_controller, .. } = context;
-        let requester = authorizer.requester(&principal.kind, &principal.name, peer.ip());
+        let requester =
+            authorizer.member(&principal.kind, &principal.name, &principal.groups, peer.ip());
         if requester.is_super_user() {
             return None;
         }

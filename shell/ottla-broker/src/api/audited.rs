@@ -6,13 +6,17 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use ottla_env::Env;
-use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
+use ottla_metadata::authorizer::Requester;
+use ottla_metadata::rights::{self, Right};
+use ottla_protocol::acl::{
+    AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME,
+};
 use ottla_protocol::messages::*;
-use ottla_protocol::{ErrorCode, Request, Str};
+use ottla_protocol::{ApiKey, ErrorCode, Request, Str};
 
 use super::context::RequestContext;
 use crate::node::Node;
-use crate::security::audit::AuditEvent;
+use crate::security::audit::{AuditEvent, AuditSource};
 
 /// A resource, the change to it, and the error code.
 type AuditedChange = (String, String, i16);
@@ -31,7 +35,7 @@ pub(super) fn before(request: &dyn Any) -> Option<ChangesOf> {
 pub(super) fn record<E: Env>(
     node: &Node<E>,
     context: &RequestContext,
-    api: &str,
+    key: ApiKey,
     changes: &[AuditedChange],
 ) {
     if !node.security.audit.is_on() {
@@ -43,8 +47,52 @@ pub(super) fn record<E: Env>(
             ErrorCode::None => (AuditEvent::Change, ""),
             error => (AuditEvent::ChangeFailed, error.name()),
         };
-        let details = [("api", api), ("resource", resource), ("detail", detail), ("error", error)];
+        let details =
+            [("api", key.name()), ("resource", resource), ("detail", detail), ("error", error)];
+        let source =
+            with_granting_groups(node, context, source.clone(), &needed_rights(key, resource));
         node.security.audit.record(event, &source, &details);
+    }
+}
+
+/// An operation on a resource.
+type NeededRight<'a> = (AclOperation, AclResourceType, &'a str);
+
+/// Adds the field `granted_by`, if the client has one of the `rights` only through its groups.
+fn with_granting_groups<E: Env>(
+    node: &Node<E>,
+    context: &RequestContext,
+    source: AuditSource,
+    rights: &[NeededRight<'_>],
+) -> AuditSource {
+    let Some(authorizer) = &node.security.authorizer else { return source };
+    let principal = &context.principal;
+    let requester =
+        authorizer.member(&principal.kind, &principal.name, &principal.groups, context.peer.ip());
+    let image = node.metadata.image();
+    let has_right = |one: &Requester| {
+        rights.iter().any(|&(operation, kind, name)| one.may(&image, operation, kind, name))
+    };
+    source.with_groups("granted_by", authorizer.granting_groups(&requester, has_right).into_iter())
+}
+
+/// The rights of which each allows this API to change a resource such as `TOPIC:orders`.
+fn needed_rights(key: ApiKey, resource: &str) -> Vec<NeededRight<'_>> {
+    let (kind, name) = resource.split_once(':').unwrap_or_default();
+    let changes = |right: &&Right| {
+        !matches!(right.operation, AclOperation::Describe | AclOperation::DescribeConfigs)
+    };
+    let mut row = rights::of(key).unwrap_or_default().iter().filter(changes);
+    let on_cluster = |operation| (operation, AclResourceType::Cluster, CLUSTER_NAME);
+    let is_cluster = |right: &&Right| right.resource_type == AclResourceType::Cluster;
+    match row.clone().find(|right| right.resource_type.name() == kind && !is_cluster(right)) {
+        Some(right) => right
+            .or_cluster
+            .map(on_cluster)
+            .into_iter()
+            .chain([(right.operation, right.resource_type, name)])
+            .collect(),
+        None => Vec::from_iter(row.find(is_cluster).map(|right| on_cluster(right.operation))),
     }
 }
 

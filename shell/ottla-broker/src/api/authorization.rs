@@ -66,7 +66,7 @@ pub(super) async fn serve<R: Authorize, E: Env, F: Future<Output = R::Response>>
     let changes_of = node.security.audit.is_on().then(|| audited::before(&request)).flatten();
     let mut response = handle(request).await;
     if let Some(changes_of) = changes_of {
-        audited::record(node, context, R::KEY.name(), &changes_of(&response));
+        audited::record(node, context, R::KEY, &changes_of(&response));
     }
     if let Some(access) = access {
         R::complete(&mut response, denied.unwrap_or_default(), &access);

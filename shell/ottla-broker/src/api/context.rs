@@ -50,6 +50,7 @@ impl RequestContext {
     pub(crate) fn audit_source(&self, env: &impl Env) -> AuditSource {
         let principal = format!("{}:{}", self.principal.kind, self.principal.name);
         AuditSource::new(env, &principal, self.peer, &self.listener, self.client_id())
+            .with_groups("groups", self.principal.groups.names())
     }
 
     /// The client as subscriptions to its metrics see it.

@@ -47,7 +47,7 @@ pub(super) async fn serve<'a, E: Env>(
     }
     for done in own.iter().flatten().filter(|own| own.error_code == 0 && !request.validate_only) {
         let change = audited::change("BROKER_LOGGER", &done.resource_name, "", 0);
-        audited::record(node, context, KEY.name(), &[change]);
+        audited::record(node, context, KEY, &[change]);
     }
     let mut response = IncrementalAlterConfigsResponse::default();
     if !request.resources.is_empty() {

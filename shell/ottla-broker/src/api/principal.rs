@@ -3,7 +3,9 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ottla_env::contained;
+use ottla_metadata::image::UserGroups;
 use ottla_protocol::messages::DefaultPrincipalData;
+use ottla_protocol::private_fields::PrincipalGroup;
 use ottla_protocol::{Message, Str, decode_exact, encode_to_bytes};
 
 /// A client's identity.
@@ -12,6 +14,7 @@ pub(crate) struct Principal {
     pub(crate) kind: Str,
     pub(crate) name: Str,
     pub(crate) token_authenticated: bool,
+    pub(crate) groups: UserGroups,
 }
 
 impl Principal {
@@ -21,6 +24,7 @@ impl Principal {
             kind: Str::from_static("User"),
             name: Str::from_static("ANONYMOUS"),
             token_authenticated: false,
+            groups: UserGroups::default(),
         }
     }
 
@@ -42,12 +46,17 @@ impl Principal {
 
     pub(crate) fn to_bytes(&self) -> Option<Bytes> {
         let version = *DefaultPrincipalData::VERSIONS.end();
-        let content = DefaultPrincipalData {
+        let mut content = DefaultPrincipalData {
             r#type: self.kind.clone(),
             name: self.name.clone(),
             token_authenticated: self.token_authenticated,
             ..Default::default()
         };
+        if !self.groups.is_empty() {
+            let groups =
+                self.groups.names().map(|name| PrincipalGroup { name: Str::copy_from(name) });
+            content.unknown_tagged_fields.push(PrincipalGroup::field(&Vec::from_iter(groups)));
+        }
         let body = encode_to_bytes(&content, version).ok()?;
         let mut bytes = BytesMut::with_capacity(2 + body.len());
         bytes.put_i16(version);
@@ -66,7 +75,9 @@ impl Principal {
         }
         let content: DefaultPrincipalData =
             contained(|| decode_exact(bytes, version)).ok()?.ok()?;
+        let groups = PrincipalGroup::among(&content.unknown_tagged_fields).unwrap_or_default();
         Some(Principal {
+            groups: UserGroups::new(groups.iter().map(|group| group.name.as_str())),
             kind: content.r#type.detach(),
             name: content.name.detach(),
             token_authenticated: content.token_authenticated,
@@ -84,6 +95,9 @@ mod tests {
         // Encoded by Kafka 4.4: version 0, compact strings, false, no tagged fields.
         assert_eq!(&bytes[..], b"\x00\x00\x05User\x0aANONYMOUS\x00\x00");
         assert_eq!(Principal::from_bytes(bytes), Some(Principal::anonymous()));
+        let member =
+            Principal { groups: UserGroups::new(["/ops", "a, b"]), ..Principal::anonymous() };
+        assert_eq!(Principal::from_bytes(member.to_bytes().unwrap()), Some(member));
     }
 
     #[test]

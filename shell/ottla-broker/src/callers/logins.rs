@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ottla_config::{BrokerConfig, NodeListener, secured};
 use ottla_env::Env;
+use ottla_metadata::image::MetadataImage;
 use ottla_sasl::LoginRefusal;
 use ottla_sasl::oauth::OAUTHBEARER;
 use ottla_sasl::plain::{self, PlainLogin};
@@ -57,6 +58,13 @@ pub enum CallerRefusal {
 pub struct CallerLogin {
     pub caller: HttpCaller,
     proof: LoginProof,
+}
+
+impl CallerLogin {
+    /// The login of a caller whose token or session has been checked, and ends at this time of day.
+    pub fn until(caller: HttpCaller, until_ms: i64) -> CallerLogin {
+        CallerLogin { caller, proof: LoginProof::Token { until_ms } }
+    }
 }
 
 #[derive(Clone)]
@@ -264,12 +272,10 @@ impl<E: Env> CallerGateway<E> {
         let (user, password) = match credentials {
             Credentials::Password { user, password, .. } => (user, password),
             Credentials::Token { token, .. } if offers(OAUTHBEARER) => {
-                let issuer = node.config.keyring().issuer(listener);
-                let issuer = issuer
-                    .ok_or(LoginRefusal::Token("cannot be checked: the listener has no issuer"))?;
-                let holder = issuer.check(&node.env, token).await?;
-                let proof = LoginProof::Token { until_ms: holder.session_end_ms };
-                let login = CallerLogin { caller: HttpCaller::user(&holder.user, host), proof };
+                let holder =
+                    self.realm(&config, &self.image()).token_holder(listener, token).await?;
+                let caller = HttpCaller::member(&holder.user, &holder.groups.names, host);
+                let login = CallerLogin::until(caller, holder.session_end_ms);
                 return self
                     .holds(&login)
                     .then_some(login)
@@ -305,17 +311,26 @@ impl<E: Env> CallerGateway<E> {
     }
 
     fn scram_keys(&self, listener: &str, mechanism: ScramMechanism, user: &str) -> ScramKeys {
-        let node = self.node();
-        let config = self.config();
-        let image = self.image();
-        let keyring = node.config.keyring();
-        let secret = SecretBytes(self.logins.secret.to_vec());
-        let realm =
-            LoginRealm { env: &node.env, config: &config, keyring, image: Some(&image), secret };
-        realm.scram_keys(listener, mechanism, user)
+        self.realm(&self.config(), &self.image()).scram_keys(listener, mechanism, user)
     }
 
-    fn login_context(&self, caller: &HttpCaller) -> RequestContext {
+    fn realm<'a>(
+        &'a self,
+        config: &'a BrokerConfig,
+        image: &'a MetadataImage,
+    ) -> LoginRealm<'a, E> {
+        let node = self.node();
+        let secret = SecretBytes(self.logins.secret.to_vec());
+        LoginRealm {
+            env: &node.env,
+            config,
+            keyring: node.config.keyring(),
+            image: Some(image),
+            secret,
+        }
+    }
+
+    pub(super) fn login_context(&self, caller: &HttpCaller) -> RequestContext {
         RequestContext { listener: "HTTP".into(), ..self.context(caller) }
     }
 }

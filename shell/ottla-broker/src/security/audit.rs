@@ -40,6 +40,7 @@ pub(crate) enum AuditEvent {
 }
 
 /// The client that causes an event, and the time.
+#[derive(Clone)]
 pub(crate) struct AuditSource {
     now: MonoTime,
     fields: Value,
@@ -61,6 +62,22 @@ impl AuditSource {
             "client_id": cut(client_id),
         });
         AuditSource { now: env.now(), fields }
+    }
+
+    /// Adds a list of the user's groups, unless it is empty. Of a long list, the first names stay, with the number of the others.
+    pub(crate) fn with_groups<'a>(
+        mut self,
+        field: &str,
+        names: impl ExactSizeIterator<Item = &'a str>,
+    ) -> AuditSource {
+        const GROUPS_MAX: usize = 50;
+        if names.len() > GROUPS_MAX {
+            self.fields[format!("{field}_left_out")] = (names.len() - GROUPS_MAX).into();
+        }
+        if names.len() > 0 {
+            self.fields[field] = names.take(GROUPS_MAX).map(cut).collect();
+        }
+        self
     }
 }
 

@@ -50,22 +50,12 @@ impl TokenIssuer {
         layers: &Layers,
         listener: &str,
     ) -> Result<TokenIssuer, String> {
-        let value = |key: &str| {
-            let text = secured::sasl_text(layers, listener, OAUTHBEARER, key)?;
-            Some(text.trim().to_owned()).filter(|text| !text.is_empty())
-        };
+        let value = |key: &str| setting(layers, listener, key);
         let own = |key: &str| value(&format!("sasl.oauthbearer.{key}"));
         let is_on =
             |text: Option<String>| text.is_some_and(|text| text.eq_ignore_ascii_case("true"));
         let number = |key| own(key).and_then(|text| text.parse::<i64>().ok()).unwrap_or(0).max(0);
-        let audiences = own("expected.audience").unwrap_or_default();
-        let audiences = list::elements(&audiences).into_iter().filter(|one| !one.is_empty());
-        let rules = ClaimRules {
-            issuer: own("expected.issuer"),
-            audiences: audiences.map(str::to_owned).collect(),
-            user_claim: own("sub.claim.name").ok_or("sasl.oauthbearer.sub.claim.name is empty")?,
-            clock_skew_ms: number("clock.skew.seconds").saturating_mul(1000),
-        };
+        let rules = claim_rules(layers, listener)?;
         let Some(url) = value(URL_KEY) else {
             return is_on(value(UNSECURED_KEY)).then_some(TokenIssuer { rules, feed: None }).ok_or_else(|| {
                 format!("OAUTHBEARER needs the keys of the issuer; set {URL_KEY}, or for tests {UNSECURED_KEY}=true")
@@ -104,6 +94,10 @@ impl TokenIssuer {
         Ok(TokenIssuer { rules, feed: Some(feed) })
     }
 
+    pub(super) fn is_for_people(&self) -> bool {
+        self.rules.is_for_people
+    }
+
     pub(super) fn is_unsecured(&self) -> bool {
         self.feed.is_none()
     }
@@ -140,6 +134,31 @@ impl TokenIssuer {
         let fault = feed.fetch_after(env, feed.refresh).await?;
         Some(format!("cannot use the token issuer's keys at {}, and retries: {fault}", feed.url))
     }
+}
+
+/// The claims that a listener requires of a token.
+///
+/// # Errors
+/// If no claim names the user.
+pub fn claim_rules(layers: &Layers, listener: &str) -> Result<ClaimRules, String> {
+    let own = |key: &str| setting(layers, listener, &format!("sasl.oauthbearer.{key}"));
+    let audiences = own("expected.audience").unwrap_or_default();
+    let audiences = list::elements(&audiences).into_iter().filter(|one| !one.is_empty());
+    let skew_seconds = own("clock.skew.seconds").and_then(|text| text.parse::<i64>().ok());
+    let groups_claim = secured::groups_claim(layers, listener);
+    Ok(ClaimRules {
+        issuer: own("expected.issuer"),
+        audiences: audiences.map(str::to_owned).collect(),
+        user_claim: own("sub.claim.name").ok_or("sasl.oauthbearer.sub.claim.name is empty")?,
+        is_for_people: groups_claim.is_some() || layers.is_set("ottla.console.oidc.issuer"),
+        groups_claim,
+        clock_skew_ms: skew_seconds.unwrap_or(0).max(0).saturating_mul(1000),
+    })
+}
+
+fn setting(layers: &Layers, listener: &str, key: &str) -> Option<String> {
+    let text = secured::sasl_text(layers, listener, OAUTHBEARER, key)?;
+    Some(text.trim().to_owned()).filter(|text| !text.is_empty())
 }
 
 impl KeyFeed {

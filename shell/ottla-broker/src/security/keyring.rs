@@ -222,6 +222,15 @@ impl Keyring {
         peer.is_ok_and(|(source, _)| source.login.as_ref().is_some_and(|own| own.user == user))
     }
 
+    /// The credentials with which this node logs in to brokers and to controllers.
+    pub(crate) fn own_logins(&self) -> Vec<(&PeerListener, ClientSecurity)> {
+        let keys = self.keys.lock();
+        let peers = self.peers.iter().zip(&keys.peers);
+        peers
+            .filter_map(|(listener, peer)| Some((listener, peer.as_ref().ok()?.1.clone())))
+            .collect()
+    }
+
     /// Connects to another node. Logs a refused certificate or login, because callers only try again.
     pub(crate) async fn connect<E: Env>(
         &self,

@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use ottla_config::{BrokerConfig, secured};
 use ottla_env::{Env, MonoTime};
-use ottla_metadata::image::MetadataImage;
+use ottla_metadata::image::{MetadataImage, UserGroups};
 use ottla_protocol::Str;
 use ottla_sasl::LoginRefusal;
-use ottla_sasl::oauth::{BearerMessage, OAUTHBEARER};
+use ottla_sasl::oauth::{BearerMessage, ClaimedGroups, OAUTHBEARER, TokenHolder};
 use ottla_sasl::plain::PlainLogin;
 use ottla_sasl::scram::{Challenge, ClientFirst, ScramKeys, ScramMechanism, SecretBytes};
 
 use super::keyring::{Keyring, PeerRole};
+use super::node_users;
 use crate::security::users::{self, PLAIN};
 
 /// Random bytes of the server's nonce.
@@ -47,6 +48,26 @@ pub(crate) struct LoginRealm<'a, E> {
 }
 
 impl<E: Env> LoginRealm<'_, E> {
+    /// Checks an OAuth token by the rules of a listener.
+    pub(crate) async fn token_holder(
+        &self,
+        listener: &str,
+        token: &str,
+    ) -> Result<TokenHolder, LoginRefusal> {
+        let issuer = self.keyring.issuer(listener);
+        let issuer =
+            issuer.ok_or(LoginRefusal::Token("cannot be checked: the listener has no issuer"))?;
+        let holder = issuer.check(self.env, token).await?;
+        if issuer.is_for_people() {
+            node_users::check(self.config, self.keyring, self.image, &holder.user)?;
+        }
+        if holder.groups.are_omitted {
+            self.keyring
+                .warn(self.env, format!("user {:?}: {}", holder.user, ClaimedGroups::OMITTED));
+        }
+        Ok(holder)
+    }
+
     /// The SCRAM keys of a delegation token. An unknown token gets fake keys that match no password.
     async fn token_keys(&self, mechanism: ScramMechanism, token_id: &str) -> ScramKeys {
         // The fake salt must differ from that of an unknown user of this name. Otherwise comparing the two would reveal who exists.
@@ -72,7 +93,11 @@ impl<E: Env> LoginRealm<'_, E> {
             .owner
             .strip_prefix("User:")
             .ok_or(LoginRefusal::Token("does not belong to a user"))?;
-        Ok(ProvenUser { name: name.to_owned(), until_ms: Some(token.end_ms()), is_delegated: true })
+        Ok(ProvenUser {
+            until_ms: Some(token.end_ms()),
+            is_delegated: true,
+            ..ProvenUser::by_password(name)
+        })
     }
 
     /// The SCRAM keys of a user. An unknown user gets fake keys that match no password, so that nobody can find out which users
@@ -135,6 +160,7 @@ enum MechanismKind {
 /// The outcome of a mechanism.
 struct ProvenUser {
     name: String,
+    groups: UserGroups,
     /// The time of day at which the user's token expires.
     until_ms: Option<i64>,
     is_delegated: bool,
@@ -142,7 +168,12 @@ struct ProvenUser {
 
 impl ProvenUser {
     fn by_password(name: &str) -> ProvenUser {
-        ProvenUser { name: name.to_owned(), until_ms: None, is_delegated: false }
+        ProvenUser {
+            name: name.to_owned(),
+            groups: UserGroups::default(),
+            until_ms: None,
+            is_delegated: false,
+        }
     }
 }
 
@@ -151,7 +182,13 @@ pub(crate) enum SaslStep {
     /// The login needs another message from the client. This is the challenge to send.
     Continue(Vec<u8>),
     /// The client has logged in, with a delegation token if `is_delegated`.
-    Done { message: Vec<u8>, user: Str, is_delegated: bool, session: Option<Duration> },
+    Done {
+        message: Vec<u8>,
+        user: Str,
+        groups: UserGroups,
+        is_delegated: bool,
+        session: Option<Duration>,
+    },
 }
 
 impl SaslSession {
@@ -282,13 +319,11 @@ impl SaslSession {
         message: &[u8],
     ) -> Result<ProvenUser, LoginRefusal> {
         let message = BearerMessage::parse(message)?;
-        let issuer = realm.keyring.issuer(&self.listener);
-        let issuer =
-            issuer.ok_or(LoginRefusal::Token("cannot be checked: the listener has no issuer"))?;
-        let holder = issuer.check(realm.env, message.token).await?;
+        let holder = realm.token_holder(&self.listener, message.token).await?;
         message.check_user(&holder.user)?;
         Ok(ProvenUser {
             name: holder.user,
+            groups: UserGroups::new(holder.groups.names),
             until_ms: Some(holder.session_end_ms),
             is_delegated: false,
         })
@@ -329,6 +364,12 @@ impl SaslSession {
         tracing::debug!(user = user.as_str(), mechanism = chosen.name(), session_ms, "{event}");
         self.user = Some((user.clone(), chosen.kind));
         self.state = SaslState::Done;
-        Ok(SaslStep::Done { message, user, is_delegated: proven.is_delegated, session })
+        Ok(SaslStep::Done {
+            message,
+            user,
+            groups: proven.groups,
+            is_delegated: proven.is_delegated,
+            session,
+        })
     }
 }

@@ -47,15 +47,17 @@ impl WebEndpoint {
         address: &WebAddress,
         post: Option<(&str, &str)>,
     ) -> io::Result<Response<Vec<u8>>> {
-        let method = if post.is_some() { Method::POST } else { Method::GET };
-        let head = web::request(&method, &address.authority, &address.target).header(ACCEPT, "*/*");
-        let request = match post {
-            None => (head, String::new()),
-            Some((authorization, form)) => {
-                let head = head.header(AUTHORIZATION, authorization);
-                (head.header(CONTENT_TYPE, "application/x-www-form-urlencoded"), form.to_owned())
-            }
-        };
+        let (authorization, form) = post.unwrap_or_default();
+        let method = if form.is_empty() { Method::GET } else { Method::POST };
+        let mut head =
+            web::request(&method, &address.authority, &address.target).header(ACCEPT, "*/*");
+        if !authorization.is_empty() {
+            head = head.header(AUTHORIZATION, authorization);
+        }
+        if !form.is_empty() {
+            head = head.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        }
+        let request = (head, form.to_owned());
         let tls = address.is_secure.then(|| ClientTls::new(&self.tls_towards(address)?));
         let tls = tls.transpose().map_err(io::Error::other)?;
         let stream = web::connect(env, &address.host, address.port).await?;

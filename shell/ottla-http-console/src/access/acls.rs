@@ -14,7 +14,8 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_metadata::image::Acl;
 use ottla_protocol::Str;
 use ottla_protocol::acl::{
-    AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME, WILDCARD,
+    AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME, GROUP_PREFIX,
+    WILDCARD, check_group_principal,
 };
 
 use crate::change::{ActionForm, ChangeDone, ConsoleChange};
@@ -94,11 +95,12 @@ pub(super) async fn add(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
     let resource_type = resource_type(kind)?;
     let denies = form.text("effect") == "deny";
     let is_cluster = resource_type == AclResourceType::Cluster;
+    let prefix = if form.is_checked("members") { GROUP_PREFIX } else { "User:" };
     let first = AclBinding {
         resource_type,
         name: Str::copy_from(if is_cluster { CLUSTER_NAME } else { form.required("resource")? }),
         pattern_type: pattern_type(form.is_checked("prefix") && !is_cluster),
-        principal: format!("User:{}", user.strip_prefix("User:").unwrap_or(user)).into(),
+        principal: format!("{prefix}{}", user.strip_prefix(prefix).unwrap_or(user)).into(),
         host: Str::copy_from(form.required("host").unwrap_or(WILDCARD)),
         operation: AclOperation::All,
         permission: if denies { AclPermission::Deny } else { AclPermission::Allow },
@@ -134,6 +136,8 @@ fn check_effect(acl: &AclBinding) -> HttpResult<()> {
         "no topic has such a name: use * alone for all topics, or a prefix without *"
     } else if acl.host != WILDCARD && address.parse::<IpAddr>().is_err() {
         "use an IP address or a network: names of hosts never match"
+    } else if let Err(fault) = check_group_principal(&acl.principal, acl.permission) {
+        fault
     } else {
         return Ok(());
     };
@@ -172,6 +176,8 @@ fn command(words: &'static str, acls: &[AclBinding]) -> ShellCommand {
     let Some(acl) = acls.first() else { return command };
     let operations: Vec<_> = acls.iter().map(|one| word(one.operation.name())).collect();
     let command = command.arg(&acl.principal).option("--operation", operations.join(","));
+    let command =
+        if acl.principal.starts_with(GROUP_PREFIX) { command.flag("--members") } else { command };
     let command = match acl.resource_type {
         AclResourceType::Cluster => return command.flag("--cluster"),
         AclResourceType::Topic => command.option("--topic", &acl.name),

@@ -3,17 +3,30 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_client::ClientSecurity;
+use ottla_client::bearer::BearerLogin;
+use ottla_client::{ClientSecurity, TokenLogin};
 use ottla_config::{SecurityProtocol, parse};
 use ottla_env::{Disk as _, os};
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 
 use super::Failure;
+use super::profiles::ProfileFile;
 use crate::jaas_file::{self, JAAS};
 use crate::{output, outside};
 
-/// The settings in the file.
+/// The key by which [`settings`] hands the file of `ottla login` to [`security`].
+const STORED_LOGIN: &str = "ottla.stored.login";
+
+/// The settings in the file. The file of `ottla login` gives those of its profile, with that login in place of theirs.
 pub(super) fn settings(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    let Some(profile) = ProfileFile::of_login(path)? else { return properties(path) };
+    let mut settings =
+        profile.command_config.as_deref().map(properties).transpose()?.unwrap_or_default();
+    settings.insert(STORED_LOGIN.to_owned(), path.display().to_string());
+    Ok(settings)
+}
+
+fn properties(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let name = path.display().to_string();
     let bytes = outside::read_settings(path);
     let bytes = bytes.map_err(|error| Failure::Input(format!("cannot read {name}: {error}")))?;
@@ -66,6 +79,11 @@ pub fn security(value: impl Fn(&str) -> Option<String>) -> Result<ClientSecurity
     let tls = || ClientTls::new(&TlsSettings::read(&value, file)?.or_system_roots(file));
     let tls = protocol.has_tls().then(tls).transpose()?;
     let security = ClientSecurity::new(tls, None);
+    if let Some(path) = value(STORED_LOGIN) {
+        return Ok(
+            security.with_token(TokenLogin::Bearer(BearerLogin::from_stored_login(path.into())))
+        );
+    }
     if !protocol.has_login() {
         return Ok(security);
     }

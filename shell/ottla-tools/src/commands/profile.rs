@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use ottla_env::Disk as _;
+use ottla_env::os::OsDisk;
 use serde_json::json;
 
-use super::profiles::{ConnectionProfile, ProfileFile};
+use super::profiles::{self, ConnectionProfile, ProfileFile};
 use super::{CommandResult, Failure, Format, registry, table};
 use crate::exit::Exit;
 use crate::output;
@@ -91,6 +93,11 @@ fn act(command: &ProfileCommand) -> CommandResult {
                     .transpose()?
                     .or(before.registry),
             };
+            if profiles::is_logged_in(name)? {
+                output::eprint_line(
+                    "note: the profile keeps its login from `ottla login`, until `ottla logout`",
+                );
+            }
             file.profiles.insert(name.clone(), profile);
             format!("{name} set")
         }
@@ -99,6 +106,10 @@ fn act(command: &ProfileCommand) -> CommandResult {
             format!("{} is in use", profile.as_deref().unwrap_or("no profile"))
         }
         ProfileCommand::Delete { profile: name } => {
+            let tokens = profiles::login_path(name);
+            if OsDisk.try_exists(&tokens)? {
+                OsDisk.remove_file(&tokens)?;
+            }
             file.profiles.remove(name);
             file.current.take_if(|current| current == name);
             format!("{name} deleted")

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use ottla_client::issuer::StoredLogin;
 use ottla_config::parse::text::{Unmarked, decode};
 use ottla_env::Disk as _;
 use ottla_env::os::{OsDisk, read_input};
+use ottla_sasl::oauth::url_encoded;
 use serde::{Deserialize, Serialize};
 
 use super::{CommandResult, Failure};
@@ -85,11 +87,33 @@ impl ProfileFile {
         written.map_err(|error| Failure::Other(format!("cannot write {}: {error}", path.display())))
     }
 
-    /// The named profile, or else the current one, or else the default connection.
+    /// The named profile, or else the current one, or else the default connection. After `ottla login`, its `command_config` is the
+    /// file with the tokens, which stands for the profile's own file with another login.
     pub(super) fn chosen(&self, name: Option<&String>) -> CommandResult<ConnectionProfile> {
         let Some(name) = name.or(self.current.as_ref()) else {
             return Ok(ConnectionProfile::default());
         };
+        let mut profile = self.named(name)?;
+        if is_logged_in(name)? {
+            profile.command_config = Some(login_path(name));
+        }
+        Ok(profile)
+    }
+
+    /// The profile whose tokens are in this file, if it is such a file.
+    pub(super) fn of_login(file: &Path) -> CommandResult<Option<ConnectionProfile>> {
+        if file.parent() != login_path("any").parent() {
+            return Ok(None);
+        }
+        let all = ProfileFile::read()?;
+        all.profiles
+            .keys()
+            .find(|name| login_path(name) == file)
+            .map(|name| all.named(name))
+            .transpose()
+    }
+
+    pub(super) fn named(&self, name: &str) -> CommandResult<ConnectionProfile> {
         let missing = || format!("there is no profile {name:?}; `ottla profile list` shows all");
         let mut profile =
             self.profiles.get(name).cloned().ok_or_else(|| Failure::Input(missing()))?;
@@ -102,6 +126,20 @@ impl ProfileFile {
     }
 }
 
+/// The file in which `ottla login` keeps the tokens of a profile.
+pub(super) fn login_path(profile: &str) -> PathBuf {
+    path()
+        .unwrap_or_default()
+        .with_file_name("logins")
+        .join(format!("{}.json", url_encoded(profile)))
+}
+
+pub(super) fn is_logged_in(profile: &str) -> CommandResult<bool> {
+    Ok(StoredLogin::read(&login_path(profile))
+        .map_err(Failure::Input)?
+        .is_some_and(|login| login.id_token.is_some()))
+}
+
 fn path() -> Option<PathBuf> {
     let base = folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config")))?;
     Some(base.join("ottla/config.toml"))
@@ -112,6 +150,6 @@ fn folder(variable: &str) -> Option<PathBuf> {
 }
 
 /// Whether the folders above the file are closed to this user, and not only the file itself.
-fn is_shut_out(path: &std::path::Path) -> bool {
+fn is_shut_out(path: &Path) -> bool {
     OsDisk.metadata(path).is_err()
 }

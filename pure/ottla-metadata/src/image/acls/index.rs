@@ -11,7 +11,7 @@ use ottla_protocol::acl::{
 };
 
 use super::name_map::NameMap;
-use super::{Acl, HostPattern};
+use super::{Acl, HostPattern, user_groups};
 
 /// For each resource type, the ACLs for whole names and those for prefixes. The wildcard is the empty prefix.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -27,6 +27,8 @@ pub(crate) struct AclIndex {
 pub(crate) struct AclSubject<'a> {
     /// The principal with its type, such as `User:ann`.
     pub(crate) principal: &'a [u8],
+    /// The sorted principals of the user's groups. Only the ACLs that allow count for them.
+    pub(crate) groups: &'a [String],
     pub(crate) host: IpAddr,
 }
 
@@ -165,8 +167,10 @@ pub(super) fn decides(
     let is_for_resource = place_of(acl).is_some_and(|(is_prefix, at, own)| {
         at == resource_type as usize && if is_prefix { name.starts_with(own) } else { name == own }
     });
-    let is_for_client =
-        [subject.principal, ALL_USERS.as_bytes()].contains(&acl.principal.as_bytes());
+    let is_for_client = [subject.principal, ALL_USERS.as_bytes()]
+        .contains(&acl.principal.as_bytes())
+        || acl.permission_type == AclPermission::Allow.code()
+            && user_groups::includes(subject.groups, acl.principal.as_bytes());
     is_for_resource && is_for_client && {
         let rule = AclRule::of(Uuid::ZERO, acl);
         rule.host.matches(subject.host) && (rule.allowed | rule.denied) & operation.bit() != 0
@@ -197,17 +201,41 @@ fn granted<'a>(
         is_found = true;
         for principal in [subject.principal, ALL_USERS.as_bytes()] {
             let Some(rules) = pattern.get(principal) else { continue };
-            let is_wide =
-                |rule: &&AclRule| matches!(rule.host, HostPattern::All | HostPattern::Network(..));
-            let wide =
-                rules.iter().take_while(is_wide).filter(|rule| rule.host.matches(subject.host));
-            for rule in wide.chain(of_host(rules, HostPattern::Address(subject.host))) {
+            for rule in matching(rules, subject.host) {
                 allowed |= rule.allowed;
                 denied |= rule.denied;
             }
         }
+        if !subject.groups.is_empty() {
+            allowed |= allowed_to_groups(pattern, subject);
+        }
     }
     is_found.then_some(allowed & !denied)
+}
+
+/// A user may have hundreds of groups, and a resource hundreds of principals. So this goes through the shorter list.
+fn allowed_to_groups(pattern: &RulesByPrincipal, subject: AclSubject<'_>) -> i32 {
+    let add = |bits, rules: &Vec<AclRule>| {
+        matching(rules, subject.host).fold(bits, |bits, rule| bits | rule.allowed)
+    };
+    if subject.groups.len() <= pattern.len() {
+        return subject
+            .groups
+            .iter()
+            .filter_map(|group| pattern.get(group.as_bytes()))
+            .fold(0, add);
+    }
+    let of_groups =
+        pattern.iter().filter(|(principal, _)| user_groups::includes(subject.groups, principal));
+    of_groups.map(|(_, rules)| rules).fold(0, add)
+}
+
+#[inline]
+fn matching(rules: &[AclRule], host: IpAddr) -> impl Iterator<Item = &AclRule> {
+    let is_wide =
+        |rule: &&AclRule| matches!(rule.host, HostPattern::All | HostPattern::Network(..));
+    let wide = rules.iter().take_while(is_wide).filter(move |rule| rule.host.matches(host));
+    wide.chain(of_host(rules, HostPattern::Address(host)))
 }
 
 fn of_host(rules: &[AclRule], host: HostPattern) -> impl Iterator<Item = &AclRule> {

@@ -197,7 +197,7 @@ impl<E: Env> TokenCall<'_, E> {
         audited::record(
             self.node,
             self.context,
-            key.name(),
+            key,
             &[audited::change("DELEGATION_TOKEN", named, detail, code)],
         );
         outcome

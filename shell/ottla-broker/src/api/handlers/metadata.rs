@@ -219,7 +219,7 @@ async fn create_missing<E: Env>(
         let created = missing.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
         let changes: Vec<_> =
             created.map(|(name, _)| audited::change("TOPIC", name, "auto-created", 0)).collect();
-        audited::record(node, context, ApiKey::Metadata.name(), &changes);
+        audited::record(node, context, ApiKey::Metadata, &changes);
     }
     refusals
         .extend(missing.into_iter().zip(answers).filter_map(|(name, a)| Some((name, a.err()?))));

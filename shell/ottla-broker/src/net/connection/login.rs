@@ -223,9 +223,12 @@ impl<E: Env> ClientConnection<E> {
         let realm = realm(node, &config, &image);
         match login.session.step(&realm, message).await {
             Ok(SaslStep::Continue(message)) => Ok((message.into(), None)),
-            Ok(SaslStep::Done { message, user, is_delegated, session }) => {
-                context.principal =
-                    Principal { token_authenticated: is_delegated, ..Principal::user(user) };
+            Ok(SaslStep::Done { message, user, groups, is_delegated, session }) => {
+                context.principal = Principal {
+                    token_authenticated: is_delegated,
+                    groups,
+                    ..Principal::user(user)
+                };
                 *limits = login.later;
                 Ok((message.into(), session))
             }

@@ -7,13 +7,18 @@ use ottla_client::admin::{AclBinding, AclFilter, AclNames};
 use ottla_protocol::Str;
 use ottla_protocol::acl::AclOperation::{self, All, Create, Describe, Read, Write};
 use ottla_protocol::acl::AclResourceType::{self, Cluster, Group, Topic, TransactionalId};
-use ottla_protocol::acl::{AclPatternType, AclPermission, CLUSTER_NAME, WILDCARD};
+use ottla_protocol::acl::{
+    AclPatternType, AclPermission, CLUSTER_NAME, GROUP_PREFIX, WILDCARD, check_group_principal,
+};
 
 #[derive(Debug, Args)]
 pub(super) struct AclGrant {
     /// A name like ann, a principal like User:ann, or '*' for all users.
     #[arg(value_parser = principal)]
     user: Str,
+    /// The name is that of a group of users at the identity provider.
+    #[arg(long)]
+    members: bool,
     #[command(flatten)]
     resources: AclResources,
     /// Operations, separated by commas: read, write, create, delete, alter, describe, describe-configs,
@@ -34,6 +39,8 @@ pub(super) struct AclGrant {
 impl AclGrant {
     /// Builds the ACLs that the flags describe. The error text tells the user which flag to change.
     pub(super) fn acls(&self, permission: AclPermission) -> Result<Vec<AclBinding>, String> {
+        let principal = user_or_group(&self.user, self.members);
+        check_group_principal(&principal, permission)?;
         let mut acls = Vec::new();
         for (resource_type, pattern_type, name) in self.resources.patterns() {
             if resource_type == Topic
@@ -59,7 +66,7 @@ impl AclGrant {
                 resource_type,
                 name: name.clone(),
                 pattern_type,
-                principal: self.user.clone(),
+                principal: principal.clone(),
                 host: self.host.clone(),
                 operation,
                 permission,
@@ -103,6 +110,9 @@ pub(super) struct AclSearch {
     /// Only the ACLs that name this user.
     #[arg(value_parser = principal)]
     user: Option<Str>,
+    /// The name is that of a group of users at the identity provider.
+    #[arg(long, requires = "user")]
+    members: bool,
     #[command(flatten)]
     resources: AclResources,
     /// Only the ACLs that name one of these operations, separated by commas.
@@ -124,6 +134,7 @@ impl AclSearch {
     pub(super) fn filters(&self) -> Vec<AclFilter> {
         let permission =
             self.allow.then_some(AclPermission::Allow).or(self.deny.then_some(AclPermission::Deny));
+        let principal = self.user.as_ref().map(|user| user_or_group(user, self.members));
         let mut filters = Vec::new();
         let mut patterns = self.resources.patterns();
         // Other tools store a comma-separated list of topics as one resource name. The filters must match such an ACL too.
@@ -133,7 +144,7 @@ impl AclSearch {
             filters.extend(each_or_any(&self.operation).map(|operation| AclFilter {
                 resource_type: pattern.map(|(resource_type, ..)| *resource_type),
                 names: pattern.map(|(_, kind, name)| AclNames::Exactly(*kind, name.clone())),
-                principal: self.user.clone(),
+                principal: principal.clone(),
                 host: self.host.as_ref().map(Str::from),
                 operation: operation.copied(),
                 permission,
@@ -205,6 +216,25 @@ pub(crate) fn principal(text: &str) -> Result<Str, &'static str> {
         "" => Err("the name is empty"),
         name => Ok(format!("User:{name}").into()),
     }
+}
+
+/// The principal of a group of users, for a name like ops or Group:ops.
+pub(crate) fn group_principal(name: &str) -> Str {
+    format!("{GROUP_PREFIX}{}", name.strip_prefix(GROUP_PREFIX).unwrap_or(name)).into()
+}
+
+/// `user` is a result of [`principal`].
+fn user_or_group(user: &Str, is_group: bool) -> Str {
+    let name = user.strip_prefix("User:").unwrap_or(user);
+    if is_group {
+        return group_principal(name);
+    }
+    if name.starts_with(GROUP_PREFIX) {
+        crate::output::eprint_line(&format!(
+            "warning: {name:?} is taken as the name of a user; for a group, add --members"
+        ));
+    }
+    user.clone()
 }
 
 /// Parses the name of a `User` resource. In an ACL, that name is the user's principal, or the wildcard.

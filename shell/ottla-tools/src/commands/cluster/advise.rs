@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use ottla_client::Admin;
-use ottla_client::admin::{ClusterStatus, Resource};
+use ottla_client::admin::{AclFilter, ClusterStatus, Resource};
 use ottla_config::{Layers, Setting};
 use ottla_env::os::OsEnv;
+use ottla_protocol::ErrorCode;
 use serde_json::json;
 
 use super::{CommandResult, Format, facts};
@@ -69,7 +70,13 @@ pub(super) async fn risks(
         let is_voter = node.is_voter;
         nodes.insert(node.id, AdvisedNode { is_broker, is_voter, rack, address, settings });
     }
-    Ok(rules::risks(&nodes, &topics))
+    let acls = match admin.list_acls(&AclFilter::default()).await {
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+        listed => listed?,
+    };
+    let mut risks = rules::risks(&nodes, &topics);
+    risks.extend(rules::of_groups(&nodes, &acls));
+    Ok(risks)
 }
 
 fn text(one: &SetupRisk) -> String {

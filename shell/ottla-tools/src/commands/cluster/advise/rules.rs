@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client::admin::{AclBinding, AclPermission};
 use ottla_client::cluster::Partition;
 use ottla_config::secured::{self, PeerListener};
 use ottla_config::{HostPort, Layers, SecurityProtocol, http_addresses, is_loopback, list};
+use ottla_protocol::acl::GROUP_PREFIX;
 
 use super::facts::TopicsWithMinIsr;
 
@@ -38,6 +40,34 @@ pub(super) fn risks(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> Vec<Setu
     all.extend(of_listeners(nodes));
     all.retain(|risk| !risk.places.is_empty());
     all
+}
+
+/// The ACLs for groups of users that have no effect.
+pub(super) fn of_groups(
+    nodes: &AdvisedNodes,
+    acls: &[AclBinding],
+) -> impl Iterator<Item = SetupRisk> {
+    let of_groups =
+        Vec::from_iter(acls.iter().filter(|acl| acl.principal.starts_with(GROUP_PREFIX)));
+    let denials = of_groups.iter().filter(|acl| acl.permission == AclPermission::Deny);
+    let risks = [
+        SetupRisk {
+            risk: "ACLs deny groups of users, and stop nobody, because groups only grant",
+            places: BTreeSet::from_iter(denials.map(|acl| acl.principal.to_string()))
+                .into_iter()
+                .collect(),
+            fix: "deny the users, then `ottla acl delete GROUP --members --deny`".to_owned(),
+        },
+        SetupRisk {
+            risk: "brokers take no groups from tokens, although ACLs name groups",
+            places: nodes_with(nodes, |node| {
+                !of_groups.is_empty()
+                    && node.settings.as_ref().is_some_and(|all| !secured::has_groups(all))
+            }),
+            fix: "set ottla.oauthbearer.groups.claim.name".to_owned(),
+        },
+    ];
+    risks.into_iter().filter(|risk| !risk.places.is_empty())
 }
 
 fn of_topics(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> Vec<SetupRisk> {

@@ -1,0 +1,67 @@
+//! The node's part in the console's sign-on: the names that people may have, the groups that matter, and the audit log.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ottla_client::TokenLogin;
+use ottla_env::Env;
+use ottla_sasl::oauth::WebToken;
+
+use super::{CallerGateway, HttpCaller};
+use crate::security::audit::AuditEvent;
+use crate::security::{issuer, node_users};
+
+impl<E: Env> CallerGateway<E> {
+    /// # Errors
+    /// If a node logs in with this name, or may do so.
+    pub async fn check_name_of_person(&self, user: &str) -> Result<(), String> {
+        let node = self.node();
+        let config = self.config();
+        let keyring = node.config.keyring();
+        node_users::check(&config, keyring, Some(&self.image()), user)
+            .map_err(|refusal| refusal.to_string())?;
+        for (listener, own) in keyring.own_logins() {
+            let Some(TokenLogin::Bearer(login)) = own.token else { continue };
+            let token = login
+                .token(&node.env)
+                .await
+                .map_err(|error| format!("this node cannot get a token of its own: {error}"))?;
+            let claim = issuer::claim_rules(&config.layers, &listener.name)?.user_claim;
+            if WebToken::parse(&token).is_ok_and(|token| token.unchecked_claims()[claim] == user) {
+                return Err(node_users::NAMES_NODE.to_string());
+            }
+        }
+        Ok(())
+    }
+
+    /// The groups that an ACL or `super.users` names.
+    pub fn named_groups(&self) -> BTreeSet<String> {
+        let image = self.image();
+        let authorizer = self.node().security.authorizer.iter();
+        authorizer
+            .flat_map(|authorizer| authorizer.named_groups(&image))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    pub fn report_sign_on(&self, caller: &HttpCaller) {
+        let node = self.node();
+        let source = self.login_context(caller).audit_source(&node.env);
+        node.security.audit.record(AuditEvent::Login, &source, &[("detail", "sign-on")]);
+    }
+
+    /// The failure does not count for `ottla.login.failures.per.ip`. Nothing can be guessed here, and behind a proxy an outage of the
+    /// provider would block all passwords.
+    pub fn report_failed_sign_on(&self, host: IpAddr, reason: &str) {
+        let node = self.node();
+        let source = self.login_context(&HttpCaller::anonymous(host)).audit_source(&node.env);
+        node.security.audit.record(
+            AuditEvent::LoginFailed,
+            &source,
+            &[("detail", "sign-on"), ("error", reason)],
+        );
+        if node.security.audit.may_warn(node.env.now()) {
+            tracing::info!(peer = %host, reason, "sign-on to the console failed");
+        }
+    }
+}
