@@ -3,7 +3,7 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
-  http mirror backup routine tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  apply keycloak http mirror backup routine tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 all-features dist)
@@ -44,7 +44,7 @@ long_features() {
   for set in tools backup schemas console schemas,tools ""; do
     step cargo clippy --quiet --locked -p ottla --no-default-features --features "$set" -- -D warnings
   done
-  step cargo test --quiet --locked -p ottla-testing --features schemas --test it
+  step cargo test --quiet --locked -p ottla-testing --features schemas,apply --test it
   must cargo build --quiet --locked -p ottla --no-default-features
   cp "$target/debug/ottla" "$scratch/ottla-small"
   optimized
@@ -96,6 +96,20 @@ long_clients() {
 long_kafka_programs() {
   optimized
   step "$xtask" conformance "${kafka_programs[@]}" --nodes 3 --long --binary "$ottla"
+}
+long_apply() {
+  optimized
+  step python3 conformance/apply.py "$ottla" --seed "$seed" --clusters 30 --kafka 4.4.0
+}
+long_keycloak() {
+  local version=26.7.3
+  optimized
+  tool chromium with_apt chromium
+  tool nginx from_debian nginx
+  must mvn --quiet --batch-mode dependency:copy "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz" "-DoutputDirectory=$scratch"
+  must tar -xf "$scratch/keycloak-quarkus-dist-$version.tar.gz" -C "$scratch"
+  step npm ci --prefix conformance/console --no-audit --no-fund
+  step needs chromium needs nginx env KEYCLOAK="$scratch/keycloak-$version" PATIENCE_MS=300000 OTTLA="$ottla" npm run --prefix conformance/console sign-on
 }
 long_http() {
   optimized

@@ -65,6 +65,8 @@ function address(child, ended, timeoutMs) {
     child.stdout.on('data', chunk => {
       text += chunk
       const found = /is ready.*\n +\S+ +(\S+)\n/.exec(text)
+      const difference = /is ready in \d+ ms, but (.*)\n/.exec(text)
+      if (difference) reject(new Error(`Ottla started, but ${difference[1]}`))
       if (found) resolve(found[1])
     })
   }).finally(() => clearTimeout(timer))

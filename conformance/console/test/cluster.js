@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { HOSTILE, SHOWN_HOSTILE, consoleTest, hasTexts, press, shows } from '../rig.js'
+import { HOSTILE, SHOWN_HOSTILE, consoleTest, follow, hasTexts, press, shows } from '../rig.js'
 
 const part = (page, name) => page.getByRole('region', { name, exact: true })
 
@@ -10,6 +10,31 @@ consoleTest('cluster: nodes, disks and the quorum', async ({ page, cluster, open
   await shows(part(page, 'Metadata quorum'), 'leader')
   await shows(page, cluster.isSecure ? 'nodes are down: 3' : 'All replicas of the topics that you may describe')
   await check()
+})
+
+consoleTest('cluster: a broker, and a change of its setting', async ({ page, cluster, open, check }) => {
+  const { id, kafka } = cluster.nodes[cluster.isSecure ? 1 : 0]
+  await cluster.ottla(['topic', 'create', 'hosted', '-p', 1])
+  await open('/console/cluster')
+  await follow(part(page, 'Nodes'), `Broker ${id}`)
+  await shows(part(page, 'Listeners'), `127.0.0.1:${kafka}`)
+  await shows(part(page, 'Disks'), `data-${id}`)
+  await page.getByRole('searchbox').fill('hosted')
+  await hasTexts(part(page, 'Partitions').getByRole('link').filter({ hasText: 'hosted' }), ['hosted'])
+  await check()
+  await follow(page, 'Settings')
+  await page.getByRole('searchbox').fill('log.cleaner.backoff.ms')
+  await press(page, 'Edit log.cleaner.backoff.ms')
+  await page.getByRole('dialog').getByRole('textbox').fill('20s')
+  await press(page, 'Save')
+  await hasTexts(part(page, 'Settings').locator('.badge'), ['broker'])
+  assert.match(await cluster.ottla(['config', 'get', 'log.cleaner.backoff.ms', '--broker', id]), /20000/)
+  await check()
+  await press(page, 'Reset log.cleaner.backoff.ms')
+  await press(page.getByRole('dialog'), 'Reset')
+  await hasTexts(part(page, 'Settings').locator('.badge'), [])
+  await open('/console/brokers/3')
+  await shows(page, cluster.isSecure ? 'broker 3 does not answer' : 'has no broker "3"')
 })
 
 consoleTest('cluster: the balancer', { only: 'one' }, async ({ page, cluster, open, check }) => {

@@ -55,3 +55,20 @@ consoleTest('schemas: add, try, compare, set the level, delete', async ({ page, 
   await shows(page, 'Deleted =1+1')
   assert.ok(!(await (await cluster.fetch('/subjects')).json()).includes(HOSTILE))
 })
+
+consoleTest('schemas: links from a topic and a record', { only: 'one' }, async ({ page, cluster, open, check }) => {
+  for (const subject of ['a-linked-value', 'linked-value'])
+    await cluster.fetch(`/subjects/${subject}/versions`, { schema: '"float"' })
+  await cluster.ottla(['topic', 'create', 'linked', '-p', 1])
+  await cluster.ottla(['produce', 'linked', '--schema=linked-value'], '1.25\n')
+  await open('/console/topics/linked/records/0/0')
+  await check()
+  await page.getByRole('link', { name: /^linked-value, version 1$/ }).click()
+  await page.waitForURL(/subject=linked-value&version=1/)
+  await page.setViewportSize({ width: 360, height: 740 })
+  await open('/console/topics/linked')
+  const [record, button] = [page.getByText('1.25'), page.getByRole('button', { name: 'Empty topic' })]
+  assert.ok((await record.boundingBox()).y < (await button.boundingBox()).y, 'on a phone, the records come first')
+  await page.locator('.tabs').getByRole('link', { name: 'Schemas' }).click()
+  await hasTexts(page.locator('#subjects tbody a'), ['linked-value'])
+})

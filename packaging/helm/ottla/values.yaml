@@ -15,6 +15,8 @@ decommissioned: []
 # Keys of server.properties, also by --set settings.KEY=VALUE. The chart sets node.id, process.roles, listeners and
 # advertised.listeners itself. A new cluster gets ottla.balance=on.
 settings: {}
+# The text of a file for `ottla apply`, which each pod applies at its start: --set-file apply=kafka.yaml. A change restarts the pods.
+apply: ""
 # More variables, for example KAFKA_* with passwords from a Secret.
 env: []
 # A Secret to mount at /etc/kafka/secrets, for key stores.

@@ -104,6 +104,10 @@ class Broker:
                 )
                 with self._process:
                     for number, line in enumerate(self._process.stdout or []):
+                        # The broker could not apply all of ottla.apply.file.
+                        if number == 0 and ", but " in line:
+                            print(line, end="", file=log, flush=True)
+                            addresses.put("")
                         if number == 1:
                             addresses.put(line.split()[-1])
             except (OSError, ValueError) as error:

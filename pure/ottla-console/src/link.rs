@@ -22,6 +22,10 @@ pub fn group(id: &str) -> String {
     format!("/console/group?id={}", escaped(id))
 }
 
+pub fn broker(id: impl std::fmt::Display) -> String {
+    format!("/console/brokers/{id}")
+}
+
 pub fn subject(name: &str) -> String {
     format!("/console/schema?subject={}", escaped(name))
 }

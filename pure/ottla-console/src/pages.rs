@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod balance;
+pub mod broker;
 pub mod cluster;
 pub mod flow;
 pub mod groups;

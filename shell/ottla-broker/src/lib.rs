@@ -110,6 +110,8 @@ mod size_settings;
 
 mod drivers;
 
+pub mod apply_status;
+
 mod node;
 
 mod api;

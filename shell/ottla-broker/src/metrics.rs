@@ -67,6 +67,8 @@ impl<E: Env> Monitor<E> {
             Err("the node has failed; its log has the reason")
         } else if node.env.is_node_stopping() {
             Err("the node is stopping")
+        } else if node.apply_status.is_applying() {
+            Err("the node is creating its declared topics")
         } else if self.is_broker() {
             // A broker goes on serving its partitions while the quorum has no leader.
             let is_active = node.metadata.image().brokers.is_active(node.identity.node_id);
@@ -74,6 +76,10 @@ impl<E: Env> Monitor<E> {
         } else {
             node.raft.watch().borrow().leader.map(drop).ok_or("the metadata quorum has no leader")
         }
+    }
+
+    pub fn apply_status(&self) -> &Arc<crate::apply_status::ApplyStatus> {
+        &self.node.apply_status
     }
 
     /// The number of replicas that have yet to join the ISR after the start. Once it is 0 it stays 0.

@@ -11,6 +11,7 @@ use ottla_replica_manager::{
 };
 use ottla_validation::SchemaJudge;
 
+use crate::apply_status::ApplyStatus;
 use crate::backups::NodeBackups;
 use crate::config::ConfigCell;
 use crate::drivers::NodeHandles;
@@ -46,6 +47,7 @@ pub(crate) struct Node<E: Env> {
     pub(crate) loggers: OnceLock<Box<dyn Loggers>>,
     /// The problems of the mirror, which copies topics from another cluster, if one runs beside this node.
     pub(crate) mirror_findings: OnceLock<Box<dyn Fn() -> Vec<NodeFinding> + Send + Sync>>,
+    pub(crate) apply_status: Arc<ApplyStatus>,
     /// Weak, because the registry is a client of this node. Until it is set, topics with validation take no records.
     pub(crate) schemas: OnceLock<Weak<dyn SchemaJudge>>,
     pub(crate) backups: NodeBackups,

@@ -119,7 +119,7 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
     sentences.collect()
 }
 
-fn node_line(node: &NodeStatus) -> ClusterNodeLine {
+pub(super) fn node_line(node: &NodeStatus) -> ClusterNodeLine {
     ClusterNodeLine {
         id: node.id,
         address: node.address.clone(),
@@ -136,7 +136,7 @@ fn node_line(node: &NodeStatus) -> ClusterNodeLine {
     }
 }
 
-fn disks(status: &ClusterStatus) -> Vec<DiskLine> {
+pub(super) fn disks(status: &ClusterStatus) -> Vec<DiskLine> {
     let mut disks = Vec::new();
     for node in &status.nodes {
         disks.extend(node.broker.iter().flat_map(|broker| &broker.log_dirs).map(|dir| DiskLine {

@@ -40,6 +40,8 @@ mod schemas;
 
 mod cluster;
 
+mod broker;
+
 mod balance;
 
 mod access;
@@ -61,6 +63,7 @@ pub fn add_routes(table: &mut RouteTable) {
     routes.push(waits::route());
     routes.extend(schemas::routes());
     routes.extend(cluster::routes(&watches));
+    routes.extend(broker::routes(&watches));
     routes.push(balance::route());
     routes.extend(access::routes());
     routes.extend(topic::routes());

@@ -49,10 +49,12 @@ pub(super) fn routes() -> Vec<HttpRoute> {
 
 async fn list(call: Arc<HttpCall>) -> HttpResult<SchemasPage> {
     let query = frame::table_query(&call, "name");
+    let topic: Option<String> = call.query("topic")?;
     let reading = call.node()?.schemas()?.read(|registry| {
         let mut subjects = registry.subjects(":*:", SoftDeleted::Hidden);
         subjects
             .retain(|one| query.matches(one.as_str()) && call.may(Describe, Topic, one.topic()));
+        subjects.retain(|one| topic.as_ref().is_none_or(|topic| one.topic() == topic));
         query.order(&mut subjects, |one, other| one.as_str().cmp(other.as_str()));
         Ok(query.clone().page_of(subjects, |subject| {
             line(
@@ -64,7 +66,7 @@ async fn list(call: Arc<HttpCall>) -> HttpResult<SchemasPage> {
     });
     let may_add =
         !frame::is_read_only(&call) && call.node()?.gateway.may_on_some(&call.caller, Write, Topic);
-    Ok(SchemasPage { table: reading.await?, may_add })
+    Ok(SchemasPage { table: reading.await?, topic, may_add })
 }
 
 fn line(registry: &Registry, subject: &Subject, versions: &[SubjectVersion]) -> SubjectLine {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_broker::callers::HttpCaller;
 use ottla_client::Admin;
-use ottla_client::admin::{ConfigChange, ConfigSource, Resource};
+use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 use ottla_console::command::ShellCommand;
 use ottla_console::name::DisplayName;
 use ottla_console::pages::topic::{
@@ -124,18 +124,7 @@ async fn settings(call: Arc<HttpCall>) -> HttpResult<TopicSettingsPage> {
     if call.may(DescribeConfigs, Topic, &topic.name) {
         let entries =
             Admin::new(call.client()?).describe_configs(&Resource::Topic(name_of(&call))).await?;
-        let lines = entries.into_iter().map(|entry| SettingLine {
-            name: entry.name.to_string(),
-            value: entry.value.unwrap_or_default().to_string(),
-            source: match entry.source {
-                ConfigSource::Topic => "topic",
-                ConfigSource::DynamicBroker => "broker",
-                ConfigSource::DynamicDefaultBroker => "cluster",
-                ConfigSource::StaticBroker => "node's file",
-                _ => "default",
-            },
-            documentation: entry.documentation.unwrap_or_default().to_string(),
-        });
+        let lines = entries.into_iter().map(setting_line);
         let lines = table.insert(lines.collect::<Vec<_>>());
         lines.sort_by_cached_key(|line| {
             (!line.is_changed(), line.source == "default", line.name.clone())
@@ -143,6 +132,21 @@ async fn settings(call: Arc<HttpCall>) -> HttpResult<TopicSettingsPage> {
     }
     let may_alter = frame::may_change(&call, AlterConfigs, Topic, &topic.name);
     Ok(TopicSettingsPage { topic, table, may_alter, may_create: topics::may_create(&call) })
+}
+
+pub(super) fn setting_line(entry: ConfigEntry) -> SettingLine {
+    SettingLine {
+        name: entry.name.to_string(),
+        value: entry.value.unwrap_or_default().to_string(),
+        source: match entry.source {
+            ConfigSource::Topic => "topic",
+            ConfigSource::DynamicBroker => "broker",
+            ConfigSource::DynamicDefaultBroker => "cluster",
+            ConfigSource::StaticBroker => "node's file",
+            _ => "default",
+        },
+        documentation: entry.documentation.unwrap_or_default().to_string(),
+    }
 }
 
 async fn groups(call: Arc<HttpCall>) -> HttpResult<TopicGroupsPage> {

@@ -119,6 +119,44 @@ impl SchemaFinder {
         Ok(parsed)
     }
 
+    /// A version with this schema that the reader may open. That of the subject `TOPIC-PART` comes first.
+    pub async fn version_to_show(
+        &self,
+        name: SchemaName,
+        topic: &str,
+        part: &str,
+    ) -> Option<SubjectVersion> {
+        let SchemaAudience::Caller(node, caller) = &self.reader else { return None };
+        let own = context_in(&self.image, &self.config, topic).beside(&format!("{topic}-{part}"));
+        let choose = |registry: &Registry| {
+            let shown = self
+                .versions(registry, name, topic)
+                .filter(|one| !one.is_deleted && may_see(node, caller, &one.subject));
+            Ok(shown.min_by_key(|one| (one.subject != own, one.subject.topic() != topic)))
+        };
+        self.registry.read_known(choose).await.ok()?
+    }
+
+    fn versions<'a>(
+        &self,
+        registry: &'a Registry,
+        name: SchemaName,
+        topic: &str,
+    ) -> Box<dyn Iterator<Item = SubjectVersion> + 'a> {
+        match name {
+            SchemaName::Guid(guid) => Box::new(registry.with_guid(SchemaGuid(guid))),
+            SchemaName::Id(id, is_key) => {
+                let subject = format!("{topic}-{}", if is_key { "key" } else { "value" });
+                Box::new(
+                    registry.with_id(
+                        id,
+                        &context_in(&self.image, &self.config, topic).beside(&subject),
+                    ),
+                )
+            }
+        }
+    }
+
     /// The schemas of other topics that were found since the last call.
     pub fn take_used(&self) -> Vec<SchemaOwners> {
         std::mem::take(&mut self.used.lock())
@@ -221,19 +259,13 @@ impl SchemaFinder {
         registry: &Registry,
         (name, topic): &SchemaAndTopic,
     ) -> Result<(SubjectVersion, Option<SchemaOwners>), RegistryError> {
-        let (versions, shown): (Box<dyn Iterator<Item = SubjectVersion>>, _) = match *name {
-            SchemaName::Guid(guid) => {
-                (Box::new(registry.with_guid(SchemaGuid(guid))), SchemaGuid(guid).to_string())
-            }
-            SchemaName::Id(id, is_key) => {
-                let subject = format!("{topic}-{}", if is_key { "key" } else { "value" });
-                let hint = context_in(&self.image, &self.config, topic).beside(&subject);
-                (Box::new(registry.with_id(id, &hint)), id.to_string())
-            }
+        let shown = match *name {
+            SchemaName::Guid(guid) => SchemaGuid(guid).to_string(),
+            SchemaName::Id(id, _) => id.to_string(),
         };
         let mut first = None;
         let mut subjects = Vec::new();
-        for version in versions {
+        for version in self.versions(registry, *name, topic) {
             let is_allowed = !self.config.has_authorizer()
                 || version.subject.topic() == topic
                 || matches!(&self.reader, SchemaAudience::Caller(node, caller) if may_see(node, caller, &version.subject));

@@ -38,6 +38,8 @@ pub mod route;
 
 mod parameters;
 
+pub mod local;
+
 pub mod sites;
 
 mod prefix;

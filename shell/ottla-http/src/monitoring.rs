@@ -139,7 +139,19 @@ async fn ready(call: HttpCall) -> HttpResult<HttpResponse> {
     }
     // A node with failed disks stays ready, because it still serves its other partitions, and the command that recovers the lost
     // ones.
-    line(&monitor.lost_disks().map_or("ready".to_owned(), |lost| format!("ready, but {lost}")))
+    // This route needs no login, so with ACLs it names no topic or user.
+    let has_acls = call.node()?.gateway.config().has_authorizer();
+    let hidden = "the cluster differs from ottla.apply.file or KAFKA_CREATE_TOPICS; `ottla cluster health` says how";
+    let difference = monitor
+        .apply_status()
+        .summary()
+        .map(|text| if has_acls { hidden.to_owned() } else { text });
+    line(
+        &monitor
+            .lost_disks()
+            .or(difference)
+            .map_or("ready".to_owned(), |problem| format!("ready, but {problem}")),
+    )
 }
 
 async fn page(call: HttpCall, kind: PageKind) -> HttpResult<HttpResponse> {

@@ -175,6 +175,7 @@ async fn serve(
     let serving = async {
         let address =
             broker.local_addrs().first().ok_or("the broker has no listener")?.1.to_string();
+        apply_files(&broker).await?;
         create(env, &address, topics).await.map_err(|error| error.to_string())?;
         let _nobody_waits = ready.send(address);
         let _dropped = released.await;
@@ -199,6 +200,27 @@ fn attach_schemas(broker: &mut Broker<OsEnv>) {
 #[cfg(not(feature = "schemas"))]
 fn attach_schemas(broker: &mut Broker<OsEnv>) {
     broker.attach_schemas(std::sync::Arc::new(ottla_validation::WithoutSchemas));
+}
+
+/// A server goes on with a difference. Here it is an error, because the test relies on the files.
+#[cfg(feature = "apply")]
+async fn apply_files(broker: &Broker<OsEnv>) -> Result<(), String> {
+    use ottla_tools::commands::apply::{StartupApply, StartupSources};
+    let callers = broker.callers();
+    let files = callers.config().ottla.apply_files.iter().map(Into::into).collect();
+    let mut apply = StartupApply::new(StartupSources { files, ..StartupSources::default() })?;
+    let admin =
+        Admin::new(ottla_on_os::client_of(&callers, &ottla_broker::callers::HttpCaller::node()));
+    let differences = Box::pin(apply.attempt(&admin, None)).await.differences;
+    if differences.is_empty() { Ok(()) } else { Err(differences.join("\n")) }
+}
+
+#[cfg(not(feature = "apply"))]
+async fn apply_files(broker: &Broker<OsEnv>) -> Result<(), String> {
+    if broker.callers().config().ottla.apply_files.is_empty() {
+        return Ok(());
+    }
+    Err("ottla.apply.file needs the feature `apply` of ottla-testing".to_owned())
 }
 
 async fn create(env: OsEnv, address: &str, topics: Vec<(String, i32)>) -> ottla_client::Result<()> {

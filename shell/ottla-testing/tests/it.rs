@@ -63,3 +63,17 @@ fn a_failed_start_names_its_cause() {
         assert!(error.contains(cause), "{error}");
     }
 }
+
+#[test]
+fn a_file_is_applied_or_the_start_fails() {
+    let other = TestBroker::start().unwrap();
+    let file = other.data_dir().join("kafka.yaml");
+    std::fs::write(&file, "topics: {orders: {partitions: 2}}").unwrap();
+    let started =
+        TestBroker::builder().set("ottla.apply.file", file.display()).topic("orders", 1).start();
+    let error = started.unwrap_err().to_string();
+    assert!(
+        error.contains(if cfg!(feature = "apply") { "exists" } else { "the feature `apply`" }),
+        "{error}"
+    );
+}

@@ -25,6 +25,8 @@ mod node_mirror;
 mod backup;
 #[cfg_attr(not(feature = "backup"), path = "node_backup/absent.rs")]
 mod node_backup;
+#[cfg_attr(not(feature = "tools"), path = "node_apply/absent.rs")]
+mod node_apply;
 
 mod config_command;
 mod health;

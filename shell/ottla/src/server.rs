@@ -22,6 +22,7 @@ use crate::drop_in::zookeeper::discovery::{self, Discovery};
 use crate::join::{self, JoinState};
 use crate::loading::{self, Loaded};
 use crate::logging::{self, report as log};
+use crate::node_apply::{NodeApply, RunningApply};
 use crate::node_backup::NodeBackup;
 use crate::node_mirror::{NodeMirror, RunningMirror};
 use crate::{exposure, features, readiness};
@@ -157,7 +158,7 @@ async fn serve(
     if let Err(error) = watched {
         return ServeOutcome::Ended(refuse(&[format!("cannot start a thread: {error}")]));
     }
-    let (http, mirror, backup, tier) = match prepare(&env, &config).await {
+    let NodeCompanions { http, mirror, backup, tier, apply } = match prepare(&env, &config).await {
         Ok(prepared) => prepared,
         Err(error) => return ServeOutcome::Ended(refuse(&[error])),
     };
@@ -178,6 +179,7 @@ async fn serve(
     };
     tier.into_iter().for_each(|store| ottla_on_os::attach_tier(&mut broker, store));
     let parts = features::attach_schemas(&mut broker);
+    let apply = apply.map(|apply| apply.start(&broker, &parts));
     logging::attach(&broker);
     let mut mirror = mirror.start(&broker);
     let backup = backup.map(|backup| backup.start(&broker));
@@ -191,9 +193,11 @@ async fn serve(
         tracing::warn!(%error, "cannot rename joining.properties to joined.properties; the next start tries again");
     }
     let console_url = http.as_ref().and_then(ottla_http::HttpServer::console_url);
-    announce(&banner(&broker, &config, console_url, (env.now() - started).as_millis()));
-    readiness::ready(config.node_id, loaded.as_kafka);
-    warn_of_settings(&broker, &config, loaded);
+    let report_ready = || {
+        announce(&banner(&broker, &config, console_url, (env.now() - started).as_millis()));
+        readiness::ready(config.node_id, loaded.as_kafka);
+        warn_of_settings(&broker, &config, loaded);
+    };
     let failed = tokio::select! {
         biased;
         (_, signal) = signals.next_named() => {
@@ -204,6 +208,7 @@ async fn serve(
             tracing::error!(reason, "this node cannot go on and stops");
             true
         }
+        never = become_ready(&env, apply, report_ready) => match never {},
         never = mirror.watch() => match never {},
         never = give_back_memory(&env) => match never {},
         never = readiness::feed_watchdog(&env) => match never {},
@@ -218,6 +223,26 @@ async fn serve(
     ServeOutcome::Ended(if failed { Exit::Failed } else { Exit::Done })
 }
 
+/// Reports that the node is ready, once it has applied its files.
+async fn become_ready(
+    env: &OsEnv,
+    mut apply: Option<RunningApply>,
+    report_ready: impl FnOnce(),
+) -> Infallible {
+    if let Some(apply) = &mut apply {
+        tokio::select! {
+            biased;
+            never = readiness::extend_start(env) => match never {},
+            () = apply.before_ready() => {}
+        }
+    }
+    report_ready();
+    if let Some(apply) = apply {
+        apply.follow_differences().await;
+    }
+    std::future::pending().await
+}
+
 /// Logs notes and warnings about the settings. They come right after the startup banner, where people will see them.
 fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Loaded) {
     container::address_notes(config).iter().for_each(|note| tracing::info!("{note}"));
@@ -227,15 +252,22 @@ fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Load
     }
 }
 
+/// The components that run beside the broker.
+struct NodeCompanions {
+    http: Option<HttpServer>,
+    mirror: NodeMirror,
+    backup: Option<NodeBackup>,
+    tier: Option<Arc<dyn Store>>,
+    apply: Option<NodeApply>,
+}
+
 /// Prepares the components besides the broker, whose invalid settings must prevent the start.
-async fn prepare(
-    env: &OsEnv,
-    config: &BrokerConfig,
-) -> Result<(Option<HttpServer>, NodeMirror, Option<NodeBackup>, Option<Arc<dyn Store>>), String> {
+async fn prepare(env: &OsEnv, config: &BrokerConfig) -> Result<NodeCompanions, String> {
     features::check(config)?;
     let backup = NodeBackup::read(env, config)?;
     let tier = features::tier_store(env, config)?;
     let mirror = NodeMirror::read(env, config)?;
+    let apply = NodeApply::read(config)?;
     let sign_on = SignOn::open(env, config).await?;
     let http = match HttpServer::start(env, config, features::routes(config), sign_on).await {
         // If only the image's default HTTP port fails, run without HTTP. Containers on the host's network compete for that port.
@@ -245,7 +277,7 @@ async fn prepare(
         }
         http => http?,
     };
-    Ok((http, mirror, backup, tier))
+    Ok(NodeCompanions { http, mirror, backup, tier, apply })
 }
 
 /// Handles a failed start. A joining node whose id or port was taken by another node deletes its settings, so that it can try
@@ -315,7 +347,14 @@ fn banner(
     console_url: Option<&str>,
     millis: u128,
 ) -> String {
-    let mut text = format!("Ottla {} is ready in {millis} ms\n", env!("CARGO_PKG_VERSION"));
+    let difference = broker
+        .monitor()
+        .apply_status()
+        .summary()
+        .map(|text| format!(", but {text}"))
+        .unwrap_or_default();
+    let mut text =
+        format!("Ottla {} is ready in {millis} ms{difference}\n", env!("CARGO_PKG_VERSION"));
     let width = broker.local_addrs().iter().map(|(name, _)| name.len()).max().unwrap_or(0).max(7);
     for (name, address) in broker.local_addrs() {
         text.push_str(&format!("  {name:width$}  {address}\n"));

@@ -87,6 +87,7 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 {{- if dig "auth" "acls" false $values }}
 {{- $_ := set $settings "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
 {{- end }}
+{{- if $values.apply }}{{ $_ := set $settings "ottla.apply.file" "/etc/ottla/apply.yaml" }}{{ end }}
 {{- range $key, $value := $own }}{{ $_ := set $settings $key $value }}{{ end }}
 
 {{- $anonymous := list }}

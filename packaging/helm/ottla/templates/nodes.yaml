@@ -33,6 +33,9 @@ spec:
         {{- end }}
       annotations:
         checksum/settings: {{ toJson $plan.settings | sha256sum }}
+        {{- with .Values.apply }}
+        checksum/apply: {{ sha256sum . }}
+        {{- end }}
     spec:
       # The variables of a service called kafka would be read as settings.
       enableServiceLinks: false

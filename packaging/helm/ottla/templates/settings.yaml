@@ -10,6 +10,9 @@ data:
   controllers: {{ int .Values.controllers | quote }}
   nodes: {{ int .Values.nodes | quote }}
   balances: {{ $plan.balances | quote }}
+  {{- with .Values.apply }}
+  apply.yaml: {{ toJson . }}
+  {{- end }}
   server.properties: |
     {{- range $key, $value := $plan.settings }}
     {{- /* JSON has the escapes of a properties file. */}}

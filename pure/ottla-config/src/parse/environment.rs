@@ -144,6 +144,8 @@ fn meaning(variable: &str) -> Meaning {
         "KAFKA_INITIAL_CONTROLLERS" => return Meaning::Key("ottla.initial.controllers".into()),
         "KAFKA_ZOOKEEPER_CONNECT" | "KAFKA_CFG_ZOOKEEPER_CONNECT" => return Meaning::ZooKeeper,
         "HOSTNAME_COMMAND" | "PORT_COMMAND" => return Meaning::Command,
+        // The server reads these itself.
+        "KAFKA_CREATE_TOPICS" | "KAFKA_CREATE_TOPICS_SEPARATOR" => return Meaning::Nothing,
         _ => {}
     }
     if is_ignored(variable) {
@@ -214,6 +216,7 @@ fn is_ignored(variable: &str) -> bool {
 /// read them.
 const OF_PROCESS: &[&str] = &[
     "BOOTSTRAP",
+    "CLIENT_SECRET",
     "COMMAND_CONFIG",
     "COMPLETE",
     "CONFIG",
@@ -267,7 +270,6 @@ const BITNAMI: &[&str] = &[
     "KAFKA_CLIENT_USERS",
     "KAFKA_CONTROLLER_PASSWORD",
     "KAFKA_CONTROLLER_USER",
-    "KAFKA_CREATE_TOPICS",
     "KAFKA_DAEMON_GROUP",
     "KAFKA_DAEMON_USER",
     "KAFKA_ENABLE_KRAFT",

@@ -114,7 +114,7 @@ impl ClusterNodeLine {
         }
     }
 
-    fn tone(&self) -> &'static str {
+    pub(super) fn tone(&self) -> &'static str {
         match self.state {
             "up" => "good",
             "down" | "silent" => "bad",
@@ -125,12 +125,12 @@ impl ClusterNodeLine {
 }
 
 impl DiskLine {
-    fn used(&self) -> Option<ShareBar> {
+    pub(super) fn used(&self) -> Option<ShareBar> {
         let (free, total) = self.free.0.zip(self.total.0)?;
         Some(ShareBar(1.0 - free as f64 / total.max(1) as f64))
     }
 
-    fn tone(&self) -> &'static str {
+    pub(super) fn tone(&self) -> &'static str {
         if self.used().is_some_and(|used| used.0 > 0.9) { "warn" } else { "" }
     }
 }

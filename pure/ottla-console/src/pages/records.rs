@@ -178,6 +178,9 @@ pub struct RecordPage {
     pub key: DisplayPayload,
     pub value: DisplayPayload,
     pub headers: Vec<(DisplayPayload, DisplayPayload)>,
+    /// The subject and the version of the key's schema, and of the value's.
+    #[serde(skip)]
+    pub subjects: [Option<(String, i32)>; 2],
     /// The number of headers that the page does not show.
     pub further_headers: usize,
     /// The fields of the form that sends this record again. `None` if it is too large, or the user may not send.

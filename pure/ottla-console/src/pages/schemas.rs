@@ -12,6 +12,9 @@ use crate::table::TablePage;
 #[derive(Template, Serialize)]
 #[template(path = "schemas.html")]
 pub struct SchemasPage {
+    /// The topic to which the list is limited.
+    #[serde(skip)]
+    pub topic: Option<String>,
     pub table: TablePage<SubjectLine>,
     #[serde(skip)]
     pub may_add: bool,

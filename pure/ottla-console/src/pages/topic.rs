@@ -50,7 +50,15 @@ impl TopicHead {
 
     fn tabs(&self) -> Vec<(String, &'static str, bool)> {
         let shown = TABS.into_iter().filter(|(end, _)| *end != "/keys" || self.marks.is_compacted);
-        shown.map(|(end, label)| (self.path(end), label, end == self.tab)).collect()
+        let schemas = (
+            link::with_query("/console/schemas", [("topic", self.name.as_str())]),
+            "Schemas",
+            false,
+        );
+        shown
+            .map(|(end, label)| (self.path(end), label, end == self.tab))
+            .chain([schemas])
+            .collect()
     }
 }
 
@@ -107,7 +115,7 @@ impl SettingLine {
     }
 
     /// Returns a time or a size with a readable unit, if that is clearer than the plain number.
-    fn meaning(&self) -> Option<String> {
+    pub(super) fn meaning(&self) -> Option<String> {
         let is_time = self.name.ends_with(".ms");
         let is_size = self.name.ends_with(".bytes");
         match self.value.parse::<i64>().ok().filter(|_| is_time || is_size)? {

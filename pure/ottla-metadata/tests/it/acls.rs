@@ -7,7 +7,7 @@ use ottla_metadata::authorizer::{Authorizer, DecidingRule, Requester};
 use ottla_metadata::controller::{
     Controller, ControllerCommand, ControllerReply, ControllerSoftState, RECORDS_MAX,
 };
-use ottla_metadata::image::{Acl, MetadataImage};
+use ottla_metadata::image::{Acl, MetadataImage, UserGroups};
 use ottla_metadata::snapshot;
 use ottla_protocol::acl::AclOperation::{self, *};
 use ottla_protocol::acl::AclResourceType::Topic;
@@ -89,10 +89,15 @@ fn filter(pattern_type_filter: i8, name: Option<&str>) -> DeleteAclsFilter {
 }
 
 fn ann(host: &str, allows_without_acl: bool) -> Requester {
-    Authorizer::new([], allows_without_acl).requester("User", "ann", host.parse().unwrap())
+    Authorizer::new([], allows_without_acl).member(
+        "User",
+        "ann",
+        &UserGroups::new(["ops", "sales"]),
+        host.parse().unwrap(),
+    )
 }
 
-/// A reference implementation of the ACL rules without an index, for the user Ann at 10.0.0.1.
+/// A reference implementation of the ACL rules without an index, for the user Ann at 10.0.0.1, who is in the group ops.
 fn model(image: &MetadataImage, operation: AclOperation, name: &str, default: bool) -> bool {
     let applies = |acl: &&Acl| match acl.pattern_type {
         _ if acl.resource_type != Topic.code() => false,
@@ -101,8 +106,11 @@ fn model(image: &MetadataImage, operation: AclOperation, name: &str, default: bo
     };
     let found: Vec<&Acl> = image.acls.iter().map(|(_, acl)| acl).filter(applies).collect();
     let has = |permission: i8, operation: AclOperation| {
-        let mut hers =
-            found.iter().filter(|acl| acl.principal != "User:bob" && acl.host != "10.0.0.2");
+        let names_her = |acl: &Acl| {
+            matches!(&*acl.principal, "User:ann" | "User:*")
+                || acl.principal == "Group:ops" && permission == ALLOW
+        };
+        let mut hers = found.iter().filter(|acl| names_her(acl) && acl.host != "10.0.0.2");
         hers.any(|acl| {
             acl.permission_type == permission
                 && [operation.code(), All.code()].contains(&acl.operation)
@@ -122,7 +130,7 @@ prop_compose! {
         name in "[ab*]{1,3}",
         resource_type in select(vec![2, 2, 2, 3]),
         pattern in LITERAL..=PREFIXED,
-        principal in select(vec!["User:ann", "User:bob", "User:*"]),
+        principal in select(vec!["User:ann", "User:bob", "User:*", "Group:ops", "Group:ann"]),
         host in select(vec!["*", "10.0.0.1", "10.0.0.2", "10.0.0.0/24"]),
         operation in 2..=11_i8,
         permission_type in DENY..=ALLOW,

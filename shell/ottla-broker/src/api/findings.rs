@@ -28,6 +28,10 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         let finding = |place| NodeFinding { problem: problem.to_owned(), place };
         findings.extend(places.take(FINDINGS_MAX).map(finding));
     };
+    add(
+        "declared changes are not made (ottla.apply.file, KAFKA_CREATE_TOPICS)",
+        &mut node.apply_status.differences().into_iter(),
+    );
     let absent = node.partitions.absent(&image).into_iter();
     add(
         "replicas are in a missing directory: mount it, or set ottla.log.dirs.lost",

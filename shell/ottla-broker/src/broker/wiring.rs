@@ -91,6 +91,7 @@ pub(super) async fn create_parts<E: Env>(
         sessions,
         meters,
         loggers: Default::default(),
+        apply_status: Arc::default(),
         mirror_findings: Default::default(),
         schemas: Default::default(),
         backups: Default::default(),

@@ -45,6 +45,10 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
     let mut schemas = KnownSchemas::new(&call)?;
     let topic = call.parameter("topic").to_owned();
     schemas.look_up_for(call.node()?, &record).await;
+    let subjects = [
+        schemas.subject_of(&call, &record, PARTS[0]).await,
+        schemas.subject_of(&call, &record, PARTS[1]).await,
+    ];
     let mut resend = None;
     if frame::may_change(&call, Write, Topic, &topic)
         && record.size() <= EDITED_BYTES_MAX
@@ -55,8 +59,12 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
     let views = PARTS.map(|part| call.queries(part.name()).next().unwrap_or_default());
     let may_download = call.node()?.gateway.config().ottla.console_downloads;
     let fill = move |record: StoredRecord| {
+        let mut subjects = subjects;
         let [key, value] = [0, 1].map(|at| {
             let reading = schemas.read_part(&record, PARTS[at]);
+            if reading.is_none() {
+                subjects[at] = None;
+            }
             DisplayPayload::whole(
                 record.bytes(PARTS[at]),
                 reading.as_ref(),
@@ -80,6 +88,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<RecordPage> {
                 })
                 .collect(),
             further_headers: record.headers_count.saturating_sub(HEADERS_MAX),
+            subjects,
             resend,
             may_download,
             views,

@@ -216,6 +216,21 @@ impl KnownSchemas {
         self.look_up(node, names.collect()).await;
     }
 
+    /// A subject and a version with the schema of a key or a value, if that schema has been found.
+    pub(super) async fn subject_of(
+        &self,
+        call: &HttpCall,
+        record: &StoredRecord,
+        part: RecordPart,
+    ) -> Option<(String, i32)> {
+        let name = record.framed(part)?.name;
+        self.found.get(&name)?.as_ref()?;
+        let (topic, audience) = self.scope.clone()?;
+        let schemas = RecordSchemas::of(call.node().ok()?).ok()?.for_audience(audience);
+        let found = schemas.finder.version_to_show(name, &topic, part.name()).await?;
+        Some((found.subject.to_string(), found.version))
+    }
+
     /// `None` unless the schema is known and all bytes fit it.
     pub(super) fn read(&self, framed: &FramedPayload<'_>) -> Option<DecodedPayload> {
         let (schema, json) = self.decode(framed)?;

@@ -20,6 +20,7 @@ mod yaml;
 mod declaration;
 mod own_format;
 mod strimzi;
+mod create_topics;
 mod files;
 
 mod cluster_state;
@@ -30,6 +31,7 @@ mod lockout;
 mod schemas;
 mod execution;
 mod export;
+mod startup;
 
 #[cfg(test)]
 mod tests;
@@ -39,6 +41,9 @@ use declaration::Declaration;
 use execution::{Execution, ExecutionMode};
 use plan::{Plan, PlanOptions};
 use schemas::SchemaPlan;
+pub use startup::{ApplyOutcome, StartupApply, StartupSources};
+
+pub use super::registry::LocalRegistry;
 
 /// `ottla apply ...`
 #[derive(Debug, Args)]
@@ -88,7 +93,7 @@ pub fn run(flags: &Apply) -> Exit {
 async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> CommandResult {
     let state = ClusterState::read(admin, Some(declared)).await?;
     let options = PlanOptions { prune: &flags.prune, resets_passwords: flags.reset_passwords };
-    let Plan { changes, mut errors, notes } = Plan::new(declared, &state, &options);
+    let Plan { changes, mut errors, notes, .. } = Plan::new(declared, &state, &options);
     let mut registry = None;
     let mut schemas = SchemaPlan::default();
     if !declared.subjects.is_empty() {
@@ -148,13 +153,30 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
             return Ok(());
         }
         let only_acls = Declaration { acls: declared.acls.clone(), ..Declaration::default() };
-        confirm(admin, &only_acls, flags, |_| true).await
+        confirm(admin, &only_acls, flags, |_| true).await?;
+        warn_of_hidden(admin, declared).await;
+        Ok::<_, Failure>(())
     };
     applying.await.inspect_err(|_| {
         output::eprint_line("note: a part of the plan may be done; the next run does the rest")
     })?;
     output::print(&format!("{count} made\n"));
     Ok(Exit::Done)
+}
+
+/// With `allow.everyone.if.no.acl.found`, the first ACL on a resource closes it to the caller too.
+async fn warn_of_hidden(admin: &Admin<OsEnv>, declared: &Declaration) {
+    let is_hidden = match ClusterState::read(admin, Some(declared)).await {
+        Ok(state) => {
+            declared.topics.iter().flatten().any(|(name, _)| !state.topics.contains_key(name))
+        }
+        Err(failure) => failure.exit() == Exit::Denied,
+    };
+    if is_hidden {
+        output::eprint_line(
+            "warning: the new ACLs hide a part of the declared state from you, so your next run will fail; allow yourself describe and describe-configs on it",
+        );
+    }
 }
 
 /// Waits until the brokers show the changes. Another run at the same time may have made other ones.

@@ -17,6 +17,7 @@ mod access;
 mod exchange;
 mod locate;
 
+pub use access::LocalRegistry;
 pub(super) use access::{RegistryClient, checked_url};
 
 /// The address of the schema registry.
@@ -42,6 +43,10 @@ pub(super) struct FetchedSchema {
     pub(super) schema_type: Option<String>,
     pub(super) references: Vec<NamedVersion>,
     pub(super) schema: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) metadata: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) rule_set: Option<Value>,
 }
 
 /// A reference: the name by which a schema imports a version of another subject.

@@ -203,6 +203,8 @@ async fn create_missing<E: Env>(
             denied.is_none()
         });
     }
+    let awaited = missing.extract_if(.., |name| node.apply_status.awaits(name));
+    refusals.extend(awaited.map(|name| (name, Refusal::bare(ErrorCode::LeaderNotAvailable))));
     if !missing.is_empty()
         && let Some(allowance) = mutations::allowance(node, context)
     {

@@ -18,6 +18,8 @@ pub(super) struct PlanStep {
     pub(super) settings: Vec<(String, FileLocation)>,
     /// Says which records it costs, if it needs `--allow-data-loss`.
     pub(super) cost: Option<String>,
+    /// The settings that cause the cost.
+    pub(super) costly_keys: Vec<String>,
 }
 
 pub(super) enum Change {

@@ -8,6 +8,7 @@ use ottla_client::admin::{AclBinding, QuotaHolder};
 use ottla_protocol::Str;
 use ottla_schema::CompatibilityLevel;
 use ottla_schema::SchemaFormat;
+use serde_json::Value;
 
 use super::yaml::{FileLocation, Parsed, YamlNode};
 use crate::units;
@@ -32,6 +33,8 @@ pub(super) struct DeclaredTopic {
     pub(super) partitions: Option<i32>,
     pub(super) replicas: Option<i16>,
     pub(super) settings: DeclaredSettings,
+    /// A topic of this name that exists stays as it is.
+    pub(super) is_only_created: bool,
 }
 
 #[derive(Clone)]
@@ -50,6 +53,10 @@ pub(super) struct DeclaredSchema {
     pub(super) text: String,
     /// The name of each import, and its `SUBJECT` or `SUBJECT@VERSION`.
     pub(super) references: Vec<(String, String)>,
+    pub(super) metadata: Option<Value>,
+    pub(super) rule_set: Option<Value>,
+    /// It is registered even if it does not fit the versions before it.
+    pub(super) is_forced: bool,
     pub(super) location: FileLocation,
 }
 
@@ -80,6 +87,7 @@ impl DeclaredTopic {
             partitions: partitions.map(count).transpose()?,
             replicas: replicas.map(count).transpose()?,
             settings: settings(config)?,
+            is_only_created: false,
         })
     }
 }

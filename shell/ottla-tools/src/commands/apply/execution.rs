@@ -34,29 +34,9 @@ impl Execution<'_> {
     pub(super) async fn run(&self, steps: &[PlanStep]) -> CommandResult<Vec<String>> {
         let mut errors = Vec::new();
         for batch in batches(steps) {
-            let outcomes = match &batch[0].change {
-                Change::CreateTopic(_) => self.create_topics(batch).await?,
-                change if change.is_acl() => vec![self.change_acls(batch).await],
-                change => vec![self.make(change).await],
-            };
-            for (step, failure) in batch
-                .iter()
-                .zip(outcomes)
-                .filter_map(|(step, outcome)| Some((step, outcome.err()?)))
-            {
-                // Another run may have made the same change meanwhile. The comparison at the end tells.
-                let is_done = match &step.change {
-                    Change::CreateTopic(_) => failure.is(ErrorCode::TopicAlreadyExists),
-                    Change::AddPartitions { topic, to, .. } => {
-                        self.admin.describe_topic(topic).await?.partitions.len() == *to as usize
-                    }
-                    Change::DeleteTopic(_) => failure.is(ErrorCode::UnknownTopicOrPartition),
-                    Change::DeleteUser(_) => failure.is(ErrorCode::ResourceNotFound),
-                    _ => false,
-                };
+            for (step, failure) in self.send(batch).await? {
+                let Some(failure) = failure else { continue };
                 match failure.exit() {
-                    _ if is_done => {}
-                    Exit::CannotConnect | Exit::TimedOut => return Err(failure),
                     Exit::Denied => return Err(Failure::Denied(step.error(failure.text()))),
                     _ if self.only_validates() => errors.push(step.error(failure.text())),
                     _ => return Err(Failure::Other(step.error(failure.text()))),
@@ -64,6 +44,42 @@ impl Execution<'_> {
             }
         }
         Ok(errors)
+    }
+
+    /// Sends one of [`batches`], and returns each step with its rejection. ACLs have only one outcome, at the first step.
+    pub(super) async fn send<'s>(
+        &self,
+        batch: &'s [PlanStep],
+    ) -> CommandResult<Vec<(&'s PlanStep, Option<Failure>)>> {
+        let outcomes = match &batch[0].change {
+            Change::CreateTopic(_) => self.create_topics(batch).await?,
+            change if change.is_acl() => vec![self.change_acls(batch).await],
+            change => vec![self.make(change).await],
+        };
+        let mut sent = Vec::new();
+        for (step, outcome) in batch.iter().zip(outcomes) {
+            sent.push(match outcome {
+                Err(failure) if self.is_done(&step.change, &failure).await? => (step, None),
+                Err(failure) if matches!(failure.exit(), Exit::CannotConnect | Exit::TimedOut) => {
+                    return Err(failure);
+                }
+                outcome => (step, outcome.err()),
+            });
+        }
+        Ok(sent)
+    }
+
+    /// Another run may have made the same change meanwhile. The comparison at the end tells.
+    async fn is_done(&self, change: &Change, failure: &Failure) -> CommandResult<bool> {
+        Ok(match change {
+            Change::CreateTopic(_) => failure.is(ErrorCode::TopicAlreadyExists),
+            Change::AddPartitions { topic, to, .. } => {
+                self.admin.describe_topic(topic).await?.partitions.len() == *to as usize
+            }
+            Change::DeleteTopic(_) => failure.is(ErrorCode::UnknownTopicOrPartition),
+            Change::DeleteUser(_) => failure.is(ErrorCode::ResourceNotFound),
+            _ => false,
+        })
     }
 
     fn only_validates(&self) -> bool {
@@ -195,7 +211,7 @@ impl Execution<'_> {
 }
 
 /// Groups the steps that share a request. Kafka's controller rejects one that makes more than 10,000 metadata records.
-fn batches(steps: &[PlanStep]) -> impl Iterator<Item = &[PlanStep]> {
+pub(super) fn batches(steps: &[PlanStep]) -> impl Iterator<Item = &[PlanStep]> {
     const RECORDS_MAX: usize = 2000;
     const USUAL_PARTITIONS_MAX: usize = 50;
     let size = |step: &PlanStep| match &step.change {

@@ -6,14 +6,16 @@ use ottla_client::Admin;
 use ottla_client::admin::AclBinding;
 use ottla_client::copying::description::DescribedSettings;
 use ottla_env::os::OsEnv;
+use ottla_protocol::ErrorCode;
 use ottla_protocol::acl::{AclOperation, AclPatternType, AclResourceType, WILDCARD};
+use ottla_schema::CompatibilityLevel;
 
 use super::cluster_state::ClusterState;
 use super::own_format::{DEFAULT_ENTITY, RESOURCES};
 use super::yaml::scalar;
 use super::{Apply, schemas};
 use crate::commands::registry::{RegistryClient, escaped};
-use crate::commands::{CommandResult, Failure};
+use crate::commands::{CommandResult, Failure, schema};
 use crate::exit::Exit;
 use crate::output;
 
@@ -27,6 +29,13 @@ pub(super) async fn print(admin: &Admin<OsEnv>, flags: &Apply) -> CommandResult 
             subjects.push(subject(&registry, &name).await?);
         }
         text += &section("schemas", subjects.into_iter());
+    }
+    // A cluster does not list what the caller may not see. But it tells whether the caller may see a name that no ACL has.
+    let probe = admin.describe_topic(&"-.any.topic.-".into()).await;
+    if probe.is_err_and(|error| error.code() == Some(ErrorCode::TopicAuthorizationFailed)) {
+        let gap = "this export has only the topics and schemas that its user may describe";
+        output::eprint_line(&format!("warning: {gap}"));
+        text.insert_str(0, &format!("# Note: {gap}.\n"));
     }
     output::print(&text);
     Ok(Exit::Done)
@@ -115,13 +124,15 @@ fn acl_line(acl: &AclBinding, operations: &[String]) -> String {
 }
 
 async fn subject(registry: &RegistryClient, name: &str) -> CommandResult<String> {
-    let mut text = format!("  {}:\n", scalar(name));
-    text.extend(
-        schemas::own_level(registry, name)
-            .await?
-            .map(|level| format!("    compatibility: {}\n", scalar(&level))),
-    );
-    text += "    versions:\n";
+    let level = schema::subject_level(registry, name, None).await?;
+    let level = level
+        .as_str()
+        .and_then(CompatibilityLevel::from_name)
+        .unwrap_or(CompatibilityLevel::Backward);
+    let mut names_level = level != CompatibilityLevel::Backward
+        || schemas::own_level(registry, name).await?.is_some();
+    let mut text = String::new();
+    let mut earlier = Vec::new();
     for number in versions(registry, name).await? {
         let version = registry.version(name, Some(number)).await?;
         text += &format!(
@@ -129,6 +140,21 @@ async fn subject(registry: &RegistryClient, name: &str) -> CommandResult<String>
             word(version.type_name()),
             scalar(&version.schema)
         );
+        for (field, json) in [("metadata", &version.metadata), ("rule-set", &version.rule_set)] {
+            text.extend(
+                json.as_ref()
+                    .map(|json| format!("        {field}: {}\n", scalar(&json.to_string()))),
+            );
+        }
+        // The level may have been another when this version came, or a version in between has been deleted.
+        let parsed = registry.parsed(&version).await?;
+        let newest_first =
+            Vec::from_iter(earlier.iter().rev().map(|(number, schema)| (*number, schema)));
+        if !level.check(&parsed, &newest_first).is_empty() {
+            text += "        force: true\n";
+            names_level = true;
+        }
+        earlier.push((number, parsed));
         let mut references = Vec::new();
         for one in &version.references {
             let listed = versions(registry, &one.subject).await?;
@@ -147,7 +173,12 @@ async fn subject(registry: &RegistryClient, name: &str) -> CommandResult<String>
         }
         text += &section("        references", references.into_iter());
     }
-    Ok(text)
+    let level = if names_level {
+        format!("    compatibility: {}\n", scalar(level.name()))
+    } else {
+        String::new()
+    };
+    Ok(format!("  {}:\n{level}    versions:\n{text}", scalar(name)))
 }
 
 async fn versions(registry: &RegistryClient, subject: &str) -> CommandResult<Vec<i32>> {

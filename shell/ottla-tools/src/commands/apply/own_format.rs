@@ -97,22 +97,37 @@ fn user(name: &str, node: &YamlNode) -> Parsed<DeclaredUser> {
 }
 
 fn subject(node: &YamlNode) -> Parsed<DeclaredSubject> {
-    let [compatibility, versions, single @ ..] =
-        node.fields(["compatibility", "versions", "file", "schema", "type", "references"])?;
-    let listed = versions
-        .into_iter()
-        .flat_map(YamlNode::items)
-        .map(|one| version(one, one.fields(["file", "schema", "type", "references"])?));
+    let [compatibility, versions, single @ ..] = node.fields([
+        "compatibility",
+        "versions",
+        "file",
+        "schema",
+        "type",
+        "references",
+        "metadata",
+        "rule-set",
+        "force",
+    ])?;
+    let listed = versions.into_iter().flat_map(YamlNode::items).map(|one| {
+        version(
+            one,
+            one.fields(["file", "schema", "type", "references", "metadata", "rule-set", "force"])?,
+        )
+    });
     let last = single.iter().any(Option::is_some).then(|| version(node, single));
+    let versions: Vec<_> = listed.chain(last).collect::<Parsed<_>>()?;
+    if compatibility.is_none() && versions.iter().any(|version| version.is_forced) {
+        return Err(node.error("a subject with a forced version needs the field compatibility"));
+    }
     Ok(DeclaredSubject {
         compatibility: compatibility.map(|level| level.read(schema::level)).transpose()?,
-        versions: listed.chain(last).collect::<Parsed<_>>()?,
+        versions,
     })
 }
 
 fn version(
     node: &YamlNode,
-    [file, text, format, references]: [Option<&YamlNode>; 4],
+    [file, text, format, references, metadata, rule_set, force]: [Option<&YamlNode>; 7],
 ) -> Parsed<DeclaredSchema> {
     let (path, text) = match (file, text) {
         (Some(file), None) => (
@@ -132,7 +147,14 @@ fn version(
         None => schema::file::guessed_format(&path, &text),
     };
     let references = references.map_or(Ok(&[][..]), YamlNode::entries)?.iter();
+    let json = |node: &YamlNode| {
+        let parsed = node.text().ok().and_then(|text| serde_json::from_str(text).ok());
+        parsed.ok_or_else(|| node.error("write the registry's JSON here, in single quotes"))
+    };
     Ok(DeclaredSchema {
+        metadata: metadata.map(json).transpose()?,
+        rule_set: rule_set.map(json).transpose()?,
+        is_forced: force.map_or(Ok(false), boolean)?,
         format: format
             .ok_or_else(|| node.error("give the schema the type avro, protobuf or json"))?,
         text,
@@ -145,8 +167,9 @@ fn version(
 
 /// An entry gives one ACL for each combination of its users, resources and operations.
 fn add_acls(node: &YamlNode, declared: &mut Declaration) -> Parsed<()> {
-    let [users, principals, allow, deny, host, prefixed, ..] = node.fields([
+    let [users, members, principals, allow, deny, host, prefixed, ..] = node.fields([
         "user",
+        "members",
         "principal",
         "allow",
         "deny",
@@ -164,6 +187,7 @@ fn add_acls(node: &YamlNode, declared: &mut Declaration) -> Parsed<()> {
     };
     let principals = items(users)
         .map(|user| user.read(flags::principal))
+        .chain(items(members).map(|group| group.text().map(flags::group_principal)))
         .chain(items(principals).map(|principal| principal.read(whole)));
     let principals = principals.collect::<Parsed<Vec<_>>>()?;
     let rights = items(allow)
@@ -191,7 +215,7 @@ fn add_acls(node: &YamlNode, declared: &mut Declaration) -> Parsed<()> {
     }
     let acls = declared.acls.get_or_insert_default();
     match principals.len().saturating_mul(rights.len()).saturating_mul(resources.len()) {
-        0 => return Err(node.error("an ACL needs a user, operations in allow or deny, and a resource such as topic or group")),
+        0 => return Err(node.error("an ACL needs a user or members, operations in allow or deny, and a resource such as topic or group")),
         count if count.saturating_add(acls.len()) > ACLS_MAX => return Err(node.error(format_args!("the files give more than {ACLS_MAX} ACLs; use prefixes"))),
         _ => {}
     }

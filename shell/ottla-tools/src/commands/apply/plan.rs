@@ -6,7 +6,9 @@ use ottla_client::admin::{AclBinding, NewTopic, Resource};
 use ottla_client::copying::description::{DescribedSettings, TopicDescription};
 use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
 use ottla_protocol::Str;
-use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, WILDCARD};
+use ottla_protocol::acl::{
+    AclOperation, AclPatternType, AclPermission, AclResourceType, WILDCARD, check_group_principal,
+};
 
 use super::change::{Change, PlanStep, SettingChange};
 use super::cluster_state::{ClusterState, is_internal};
@@ -21,6 +23,7 @@ pub(super) struct Plan {
     pub(super) changes: Vec<PlanStep>,
     pub(super) errors: Vec<String>,
     pub(super) notes: Vec<String>,
+    pub(super) has_invalid_acl: bool,
 }
 
 pub(super) struct PlanOptions<'a> {
@@ -47,6 +50,7 @@ impl Plan {
                 plan.errors.push(location.error(format_args!("{name} and {other} differ only in . and _, which Kafka does not allow; rename one")));
             }
             match state.topics.get(name) {
+                Some(_) if topic.is_only_created => {}
                 Some(found) => plan.change_topic(topic, found, location),
                 None if is_internal(name) && topic.partitions.is_none() => plan
                     .errors
@@ -80,6 +84,7 @@ impl Plan {
             plan.add(Change::DeleteTopic(name.clone()), None);
         }
         plan.compare_acls(declared, state, options);
+        plan.notes.dedup();
         plan
     }
 
@@ -90,6 +95,7 @@ impl Plan {
             location: location.cloned(),
             settings: Vec::new(),
             cost: None,
+            costly_keys: Vec::new(),
         });
         &mut self.changes[at]
     }
@@ -172,13 +178,13 @@ impl Plan {
         }
         let mut after = found.clone();
         after.values.extend(changes.iter().map(|change| (change.key.clone(), change.new.clone())));
-        let cost = changes
-            .iter()
-            .filter_map(|change| data_loss::cost(change, &after))
-            .reduce(|all, one| format!("{all}, and {one}"));
+        let cost_of =
+            |change: &SettingChange| Some((change.key.clone(), data_loss::cost(change, &after)?));
+        let (costly_keys, costs): (Vec<_>, Vec<_>) = changes.iter().filter_map(cost_of).unzip();
         let step = self.add(Change::Configure(resource, changes), Some(location));
         step.settings = locations(settings);
-        step.cost = cost;
+        step.cost = (!costs.is_empty()).then(|| costs.join(", and "));
+        step.costly_keys = costly_keys;
     }
 
     fn compare_quotas(
@@ -259,7 +265,14 @@ impl Plan {
             (acl.resource_type == AclResourceType::Cluster, acl.permission != AclPermission::Deny)
         });
         for (acl, location) in missing {
-            self.errors.extend(check_acl(acl).err().map(|error| location.error(error)));
+            if let Err(error) = check_acl(acl) {
+                self.errors.push(location.error(error));
+                self.has_invalid_acl = true;
+            } else if acl.name.ends_with('*') && acl.name != WILDCARD {
+                self.notes.push(location.error(
+                    "a * after a name is no wildcard; write the prefix alone, and prefixed: true",
+                ));
+            }
             if (acl.resource_type.operations() | AclOperation::All.bit()) & acl.operation.bit() == 0
             {
                 self.notes.push(location.error(format_args!(
@@ -276,6 +289,12 @@ impl Plan {
                 && !acls.contains_key(acl)
         };
         for acl in found.iter().filter(is_pruned) {
+            if acl.permission == AclPermission::Deny {
+                self.notes.push(format!(
+                    "a denial is deleted, so {} may get more rights on {}",
+                    acl.principal, acl.name
+                ));
+            }
             self.add(Change::DeleteAcl(acl.clone()), None);
         }
     }
@@ -283,6 +302,7 @@ impl Plan {
 
 /// Kafka's protocol cannot validate an ACL without creating it.
 fn check_acl(acl: &AclBinding) -> Result<(), &'static str> {
+    check_group_principal(&acl.principal, acl.permission)?;
     let is_wildcard = acl.name == WILDCARD && acl.pattern_type == AclPatternType::Literal;
     let is_legal =
         acl.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));

@@ -16,6 +16,8 @@ pub(super) struct SchemaPlan<'a> {
     changes: Vec<(&'a str, SchemaChange<'a>)>,
     /// The versions that the registry has, by their [`position`] in the files.
     registered: BTreeMap<String, FetchedSchema>,
+    /// The subjects that have an error.
+    invalid: BTreeSet<&'a str>,
     pub(super) errors: Vec<String>,
     pub(super) warnings: Vec<String>,
 }
@@ -49,11 +51,14 @@ impl<'a> SchemaPlan<'a> {
                         .1
                         .error("the references of this subject lead in a circle"),
                 );
+                plan.invalid.append(&mut waiting);
                 break;
             }
             for name in ready {
                 waiting.remove(name);
+                let errors = plan.errors.len();
                 plan.compare(registry, name, &declared.subjects[name].0, &mut growing).await?;
+                plan.invalid.extend((plan.errors.len() > errors).then_some(name));
             }
         }
         Ok(plan)
@@ -68,11 +73,11 @@ impl<'a> SchemaPlan<'a> {
         growing: &mut BTreeSet<&'a str>,
     ) -> CommandResult<()> {
         let mut keeps_level = true;
-        if let Some(level) = subject.compatibility
-            && own_level(registry, name).await?.as_deref() != Some(level.name())
-        {
-            keeps_level = false;
-            self.changes.push((name, SchemaChange::Level(level)));
+        let mut has_own_level = true;
+        if let Some(level) = subject.compatibility {
+            keeps_level = schema::subject_level(registry, name, None).await? == level.name();
+            has_own_level = !keeps_level || own_level(registry, name).await?.is_some();
+            self.changes.extend((!keeps_level).then_some((name, SchemaChange::Level(level))));
         }
         for (index, version) in subject.versions.iter().enumerate() {
             let is_last = index + 1 == subject.versions.len();
@@ -102,7 +107,7 @@ impl<'a> SchemaPlan<'a> {
                     registry
                         .parsed(&FetchedSchema { subject: Some(name.to_owned()), ..body.clone() })
                         .await?;
-                    if keeps_level && !growing.contains(name) {
+                    if keeps_level && !version.is_forced && !growing.contains(name) {
                         check_compatibility(registry, name, &body).await?;
                     }
                 }
@@ -117,8 +122,13 @@ impl<'a> SchemaPlan<'a> {
                     self.registered.insert(position(name, index), found);
                 }
                 Ok(None) => {
-                    growing.insert(name);
+                    // A level that the subject only inherits is set with its next version, so that an export changes nothing.
+                    let sets_level = growing.insert(name) && !has_own_level || version.is_forced;
+                    self.changes.extend(version.is_forced.then_some((name, SchemaChange::Level(CompatibilityLevel::None))));
                     self.changes.push((name, SchemaChange::Version(index, version)));
+                    if sets_level && let Some(level) = subject.compatibility {
+                        self.changes.push((name, SchemaChange::Level(level)));
+                    }
                 }
                 Err(Failure::Input(text) | Failure::NotFound(text) | Failure::Other(text)) => {
                     self.errors.push(version.location.error(text))
@@ -127,6 +137,19 @@ impl<'a> SchemaPlan<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Keeps only the changes of subjects that have no error and are `among` these. Returns the subjects that differ.
+    pub(super) fn keep_valid(&mut self, among: Option<&BTreeSet<String>>) -> BTreeSet<String> {
+        self.changes.retain(|(name, _)| {
+            !self.invalid.contains(name) && among.is_none_or(|among| among.contains(*name))
+        });
+        self.changes
+            .iter()
+            .map(|(name, _)| name)
+            .chain(&self.invalid)
+            .map(ToString::to_string)
+            .collect()
     }
 
     pub(super) fn lines(&self) -> impl Iterator<Item = String> {
@@ -222,6 +245,8 @@ async fn with_references(
         schema_type: Some(version.format.name().to_owned()),
         references,
         schema: version.text.clone(),
+        metadata: version.metadata.clone(),
+        rule_set: version.rule_set.clone(),
         ..FetchedSchema::default()
     })
 }

@@ -109,3 +109,35 @@ fn a_user_of_strimzi_gets_its_rights_and_a_warning_for_its_certificate() {
         ]
     );
 }
+
+#[test]
+fn the_variable_of_older_compose_files_is_read_as_they_write_it() {
+    for (text, separators) in
+        [("a:1:3, b:2:1:compact,c:x", ","), ("\"a:1:3\nb:2:1:compact\nc:x\"", "$'\n'")]
+    {
+        let mut declared = Declaration::default();
+        let errors = create_topics::read(text, separators, &mut declared);
+        let plan =
+            Plan::new(&declared, &empty(), &PlanOptions { prune: &[], resets_passwords: false });
+        assert_eq!(
+            Vec::from_iter(plan.changes.iter().map(ToString::to_string).chain(errors)),
+            [
+                "create topic a: partitions 1, replicas 3",
+                "create topic b: partitions 2, replicas 1, cleanup.policy compact",
+                "KAFKA_CREATE_TOPICS:3: write \"c:x\" as NAME:PARTITIONS:REPLICAS, perhaps with :compact",
+            ]
+        );
+    }
+}
+
+#[test]
+fn pruning_spares_the_dead_letters_of_a_declared_queue() {
+    let state = ClusterState { other_topics: vec!["a.dead".into(), "a.old".into()], ..empty() };
+    let key = ottla_client::copying::queues::DEAD_LETTER_TOPIC;
+    let lines = plan(
+        &format!("topics: {{}}\nqueues: {{q: {{config: {{{key}: a.dead}}}}}}"),
+        &state,
+        &["a.".to_owned()],
+    );
+    assert_eq!(lines[1..], ["delete topic a.old with all its records"]);
+}

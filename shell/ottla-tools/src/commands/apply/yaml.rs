@@ -25,7 +25,7 @@ enum YamlValue {
 #[derive(Debug, Clone)]
 pub(super) struct FileLocation {
     pub(super) file: Arc<Path>,
-    line: usize,
+    pub(super) line: usize,
 }
 
 /// An error begins with its file and line.

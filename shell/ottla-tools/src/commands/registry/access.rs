@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use hyper::Uri;
+use hyper::{Method, Uri};
 use ottla_client::{BearerLogin, Login, LoginMechanism, TokenLogin};
 use ottla_env::os::OsEnv;
 use ottla_tls::ClientTls;
@@ -26,7 +28,16 @@ pub(in crate::commands) struct RegistryClient {
     pub(super) is_guessed: bool,
     pub(super) bootstrap: String,
     settings: BTreeMap<String, String>,
+    /// It takes the place of the addresses.
+    pub(super) local: Option<LocalRegistry>,
 }
+
+/// The routes of a registry in this process. A call takes the method, the path and the body, and gives the status and the body.
+pub type LocalRegistry = Arc<
+    dyn Fn(Method, String, String) -> Pin<Box<dyn Future<Output = (u16, Vec<u8>)> + Send>>
+        + Send
+        + Sync,
+>;
 
 #[cfg_attr(test, derive(Debug, PartialEq))]
 pub(super) enum RegistryLogin {
@@ -90,12 +101,31 @@ impl RegistryClient {
             is_guessed: false,
             bootstrap: profile.bootstrap,
             settings,
+            local: None,
         };
         let is_guessed = urls.is_none();
         Ok(Self {
             is_guessed,
             ..named.at(&urls.unwrap_or_else(|| url_on_broker_host(&named.bootstrap)))?
         })
+    }
+
+    pub(in crate::commands) fn of_node(
+        env: OsEnv,
+        routes: LocalRegistry,
+        timeout: Duration,
+    ) -> Self {
+        Self {
+            env,
+            addresses: Vec::new(),
+            tls: None,
+            login: RegistryLogin::None,
+            timeout,
+            is_guessed: false,
+            bootstrap: String::new(),
+            settings: BTreeMap::new(),
+            local: Some(routes),
+        }
     }
 
     /// A client with the same settings for other addresses.
@@ -121,7 +151,17 @@ impl RegistryClient {
         let env = self.env.clone();
         let timeout = self.timeout;
         let bootstrap = self.bootstrap.clone();
-        Ok(Self { env, addresses, tls, login, timeout, is_guessed: false, bootstrap, settings })
+        Ok(Self {
+            env,
+            addresses,
+            tls,
+            login,
+            timeout,
+            is_guessed: false,
+            bootstrap,
+            settings,
+            local: None,
+        })
     }
 
     pub(super) fn login_advice(&self) -> &'static str {
@@ -138,6 +178,9 @@ impl RegistryClient {
 
 impl fmt::Display for RegistryClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.local.is_some() {
+            return f.write_str("this node's registry");
+        }
         let places: Vec<_> = self
             .addresses
             .iter()

@@ -23,6 +23,14 @@ impl RegistryClient {
     ) -> CommandResult<(u16, Vec<u8>)> {
         let late =
             |who: &str| Failure::TimedOut(format!("{who} gave no answer in {:?}", self.timeout));
+        if let Some(routes) = &self.local {
+            let asking = routes(method.clone(), path.to_owned(), body.to_owned());
+            return self
+                .env
+                .timeout(self.timeout, asking)
+                .await
+                .map_err(|_| late(&self.to_string()));
+        }
         let login = match &self.login {
             RegistryLogin::Header(header) => Some(header.clone()),
             RegistryLogin::Bearer(bearer) => {

@@ -1,0 +1,48 @@
+//! How far the program that runs this node has come with `ottla.apply.file`.
+
+use std::collections::BTreeSet;
+
+use ottla_protocol::Str;
+use parking_lot::Mutex;
+
+#[derive(Default)]
+pub struct ApplyStatus {
+    /// The declared topics, until the first attempt has ended.
+    awaited_topics: Mutex<Option<BTreeSet<Str>>>,
+    differences: Mutex<Vec<String>>,
+}
+
+impl ApplyStatus {
+    /// Until [`Self::report`], the node is not ready, and does not auto-create these topics. A client that waits for the port would
+    /// otherwise create them first, with the default settings.
+    pub fn begin(&self, topics: BTreeSet<Str>) {
+        *self.awaited_topics.lock() = Some(topics);
+    }
+
+    /// Sets the differences between the files and the cluster.
+    pub fn report(&self, differences: Vec<String>) {
+        *self.differences.lock() = differences;
+        *self.awaited_topics.lock() = None;
+    }
+
+    /// A sentence with the first difference.
+    pub fn summary(&self) -> Option<String> {
+        let differences = self.differences.lock();
+        let (first, others) = differences.split_first()?;
+        let more =
+            if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+        Some(format!("the cluster differs from its declaration: {first}{more}"))
+    }
+
+    pub(crate) fn differences(&self) -> Vec<String> {
+        self.differences.lock().clone()
+    }
+
+    pub(crate) fn is_applying(&self) -> bool {
+        self.awaited_topics.lock().is_some()
+    }
+
+    pub(crate) fn awaits(&self, topic: &Str) -> bool {
+        self.awaited_topics.lock().as_ref().is_some_and(|topics| topics.contains(topic))
+    }
+}

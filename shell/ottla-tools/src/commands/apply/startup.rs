@@ -1,0 +1,259 @@
+//! Applies `ottla.apply.file` and `KAFKA_CREATE_TOPICS` inside a node that starts (ADR 64).
+//!
+//! Nobody reads the plan, and a refusal could keep a cluster down. So the node makes each change that is harmless and valid, and
+//! reports the others as differences. While some are left, it compares again from time to time. It then acts only on what has differed
+//! since its start. Otherwise it would create a topic again that an operator has just deleted.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ottla_client::Admin;
+use ottla_client::admin::Resource;
+use ottla_env::Env;
+use ottla_env::os::OsEnv;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::change::{Change, PlanStep};
+use super::cluster_state::ClusterState;
+use super::declaration::Declaration;
+use super::execution::{Execution, ExecutionMode, batches};
+use super::plan::{Plan, PlanOptions};
+use super::schemas::SchemaPlan;
+use super::{create_topics, files};
+use crate::commands::registry::{LocalRegistry, RegistryClient};
+use crate::commands::{CommandResult, Failure};
+
+pub struct StartupApply {
+    sources: StartupSources,
+    /// What differed at the last comparison, by [`subject_of`]. `None` before the first.
+    pending: Option<BTreeSet<String>>,
+    /// The subjects that differed at the last comparison. `None` before the first.
+    pending_schemas: Option<BTreeSet<String>>,
+    /// The declared topics.
+    pub topics: BTreeSet<Str>,
+    /// The fields of the files that have no effect.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Default)]
+pub struct StartupSources {
+    pub files: Vec<PathBuf>,
+    /// The value of `KAFKA_CREATE_TOPICS`.
+    pub create_topics: String,
+    pub separators: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub struct ApplyOutcome {
+    /// The lines of the changes that were made.
+    pub made: Vec<String>,
+    pub differences: Vec<String>,
+    /// Brokers are missing or have not answered, so a later attempt may do more.
+    pub is_waiting: bool,
+}
+
+impl StartupSources {
+    /// The declaration, and the errors of the variable. Those do not prevent a start, as in the image that it comes from.
+    fn read(&self) -> (Declaration, Vec<String>) {
+        let mut declared = files::read(&self.files);
+        let errors = create_topics::read(
+            &self.create_topics,
+            self.separators.as_deref().unwrap_or(","),
+            &mut declared,
+        );
+        (declared, errors)
+    }
+}
+
+impl StartupApply {
+    /// # Errors
+    /// If a file cannot be read, or is wrong in itself.
+    pub fn new(sources: StartupSources) -> Result<StartupApply, String> {
+        let (Declaration { topics, errors, warnings, .. }, _) = sources.read();
+        if !errors.is_empty() {
+            return Err(format!("ottla.apply.file: {}", errors.join("\n")));
+        }
+        let topics = topics.unwrap_or_default().into_keys().collect();
+        Ok(StartupApply { sources, pending: None, pending_schemas: None, topics, warnings })
+    }
+
+    /// Makes changes and compares again, until two comparisons agree. Other nodes may do the same at the same time.
+    pub async fn attempt(
+        &mut self,
+        admin: &Admin<OsEnv>,
+        registry: Option<&LocalRegistry>,
+    ) -> ApplyOutcome {
+        let mut outcome = ApplyOutcome::default();
+        for _ in 0..PASSES_MAX {
+            let made = outcome.made.len();
+            let differences = std::mem::take(&mut outcome.differences);
+            outcome.is_waiting = false;
+            if let Err(failure) = self.pass(admin, registry, &mut outcome).await {
+                outcome.differences.push(failure.text());
+                outcome.is_waiting = true;
+                return outcome;
+            }
+            if outcome.made.len() == made && outcome.differences == differences {
+                return outcome;
+            }
+        }
+        outcome
+            .differences
+            .push("a change does not last; all nodes need the same files".to_owned());
+        outcome
+    }
+
+    async fn pass(
+        &mut self,
+        admin: &Admin<OsEnv>,
+        registry: Option<&LocalRegistry>,
+        outcome: &mut ApplyOutcome,
+    ) -> CommandResult<()> {
+        let env = admin.client().env();
+        let sources = self.sources.clone();
+        let read = env.run_blocking(move || sources.read()).await;
+        let (mut declared, errors) =
+            read.map_err(|_| Failure::Other("the node is stopping".to_owned()))?;
+        outcome.differences.extend(errors);
+        if !declared.errors.is_empty() {
+            outcome.differences.append(&mut declared.errors);
+            return Ok(());
+        }
+        let state = ClusterState::read(admin, Some(&declared)).await?;
+        let steps = self.harmless_steps(&mut declared, &state, &mut outcome.differences);
+        let execution = Execution { admin, mode: ExecutionMode::CarryOut };
+        let (others, acls) = steps.split_at(steps.partition_point(|step| !step.change.is_acl()));
+        for batch in batches(others) {
+            for (step, failure) in execution.send(batch).await? {
+                match failure {
+                    None => outcome.made.push(step.to_string()),
+                    Some(failure) => {
+                        outcome.is_waiting |= failure.is(ErrorCode::InvalidReplicationFactor);
+                        outcome.differences.push(step.error(failure.text()));
+                    }
+                }
+            }
+        }
+        match execution.run(acls).await {
+            Ok(_) => outcome.made.extend(acls.iter().map(ToString::to_string)),
+            Err(Failure::Other(rejection)) => outcome.differences.push(rejection),
+            Err(failure) => return Err(failure),
+        }
+        if !declared.subjects.is_empty() {
+            match registry {
+                Some(routes) => {
+                    self.apply_schemas(
+                        &RegistryClient::of_node(env.clone(), routes.clone(), REGISTRY_WAIT_MAX),
+                        &declared,
+                        outcome,
+                    )
+                    .await?
+                }
+                None => outcome
+                    .differences
+                    .push("the files declare schemas, and this broker has no registry".to_owned()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Plans the steps that this node may take, and adds the others to `differences`.
+    fn harmless_steps(
+        &mut self,
+        declared: &mut Declaration,
+        state: &ClusterState,
+        differences: &mut Vec<String>,
+    ) -> Vec<PlanStep> {
+        let mut pending = BTreeSet::new();
+        // Each turn takes something out of the declaration. Without it, another setting may begin to cost records.
+        loop {
+            let mut plan =
+                Plan::new(declared, state, &PlanOptions { prune: &[], resets_passwords: false });
+            plan.changes.retain(|step| {
+                self.pending.as_ref().is_none_or(|known| known.contains(&subject_of(step)))
+            });
+            for step in &plan.changes {
+                pending.insert(subject_of(step));
+                // Somebody else may create the topic first, and with other settings.
+                if let Change::CreateTopic(topic) = &step.change {
+                    pending.insert(format!("topic {}", topic.name));
+                }
+            }
+            let count = differences.len();
+            differences.extend(plan.changes.iter().filter_map(|step| withdraw(step, declared)));
+            if differences.len() == count {
+                differences.append(&mut plan.errors);
+                // Without one of its denials, a set of ACLs would allow too much.
+                plan.changes.retain(|step| !(plan.has_invalid_acl && step.change.is_acl()));
+                self.pending = Some(pending);
+                return plan.changes;
+            }
+        }
+    }
+
+    async fn apply_schemas(
+        &mut self,
+        registry: &RegistryClient,
+        declared: &Declaration,
+        outcome: &mut ApplyOutcome,
+    ) -> CommandResult<()> {
+        if self.pending_schemas.as_ref().is_some_and(BTreeSet::is_empty) {
+            return Ok(());
+        }
+        let mut plan = SchemaPlan::new(registry, declared).await?;
+        self.pending_schemas = Some(plan.keep_valid(self.pending_schemas.as_ref()));
+        outcome.differences.append(&mut plan.errors);
+        match plan.carry_out(registry).await {
+            Ok(()) => outcome.made.extend(plan.lines()),
+            Err(failure) => {
+                outcome.is_waiting = true;
+                outcome.differences.push(failure.text());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// If a person must take this step, takes its cause out of the declaration, and says what to do.
+fn withdraw(step: &PlanStep, declared: &mut Declaration) -> Option<String> {
+    let is_harmless = |key: &String| !step.costly_keys.contains(key);
+    match &step.change {
+        // The topic's other changes wait too, because a higher min.insync.replicas may need the replicas.
+        Change::AddReplicas { topic, .. } => {
+            declared.topics.as_mut()?.get_mut(topic)?.0.is_only_created = true;
+            return Some(
+                step.error(format_args!("{step} copies its records, and needs `ottla apply`")),
+            );
+        }
+        _ if step.cost.is_none() => return None,
+        Change::AddPartitions { topic, .. } => {
+            declared.topics.as_mut()?.get_mut(topic)?.0.partitions = None
+        }
+        Change::Configure(Resource::Topic(name), _) => {
+            declared.topics.as_mut()?.get_mut(name)?.0.settings.retain(|key, _| is_harmless(key))
+        }
+        Change::Configure(Resource::Group(name), _) => {
+            declared.queues.get_mut(name)?.0.retain(|key, _| is_harmless(key))
+        }
+        _ => return None,
+    }
+    Some(step.error(format_args!("{step} needs `ottla apply --allow-data-loss`")))
+}
+
+/// Names what a step changes, without the values, so that a corrected file still counts.
+fn subject_of(step: &PlanStep) -> String {
+    match &step.change {
+        Change::CreateTopic(topic) => format!("new topic {}", topic.name),
+        Change::AddPartitions { topic, .. }
+        | Change::AddReplicas { topic, .. }
+        | Change::Configure(Resource::Topic(topic), _) => format!("topic {topic}"),
+        Change::Configure(resource, _) => format!("{resource:?}"),
+        Change::AlterQuota(holder, _) => format!("{holder:?}"),
+        Change::CreateAcl(_) => "ACLs".to_owned(),
+        _ => step.to_string(),
+    }
+}
+
+const PASSES_MAX: usize = 8;
+const REGISTRY_WAIT_MAX: Duration = Duration::from_secs(30);
