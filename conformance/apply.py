@@ -25,7 +25,15 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "harness" / "python
 from harness.commands import SMALL, attempt, cluster, ottla, page
 from harness.seaweed import DIRECT
 
-from harness import KafkaNode, Node, free_addresses, kafka_jars, ottla_binary, until, voter_settings
+from harness import (
+    KafkaNode,
+    Node,
+    free_addresses,
+    kafka_jars,
+    ottla_binary,
+    until,
+    voter_settings,
+)
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
 NAMES = ["no", "007", "1e3", "null", "shop.orders", "Shop-1", "true", "x"]
@@ -88,7 +96,7 @@ def described(address, jars=None):
         program = ["java", "-cp", f"{jars}/*", classes[script]] if jars else [ottla_binary(), f"kafka-{script}"]
         text = subprocess.check_output([*program, "--bootstrap-server", address, *words.split()], text=True)
         text = re.sub(r"TopicId: \S+|\tConfigs: .*|synonyms=.*|\tElr: .*", "", text)
-        blocks += [sorted(block.strip().splitlines()) for block in re.split(r"\n(?=\S)", text) if " topic _" not in block]
+        blocks += [sorted(re.split(r"\n|, (?=SCRAM)| are (?=SCRAM)", block.strip())) for block in re.split(r"\n(?=\S)", text) if " topic _" not in block]
     return sorted(blocks)
 
 
@@ -117,7 +125,7 @@ def compare_with_kafka(folder, jars, file, node):
         assert ottla(f"apply {file} -b {address}") == "nothing to change\n"
         ours, theirs = (described(one, kafka_jars("tools")) for one in (node.address, address))
         assert ours == theirs, [block for block in ours + theirs if block not in ours or block not in theirs]
-        print(f"Kafka's scripts print the same {sum(map(len, ours))} lines for both")
+        print(f"Kafka's scripts print the same {len(ours)} descriptions for both")
 
 
 def three_nodes_start_at_once(folder):

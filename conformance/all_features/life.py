@@ -28,6 +28,7 @@ from reader import (
     table,
     work,
 )
+from sign_on import Person
 from webhooks import Webhooks
 
 from harness import LIMIT_SECONDS, Node, free_addresses, ottla_binary, until
@@ -44,8 +45,22 @@ TOPICS = {
     "payments": f"-p 1 {DELETING} -c confluent.value.schema.validation=true",
     "refunds": f"-p 1 {DELETING}",
     "jobs": f"-p 1 {DELETING}",
-    "scores": f"-p 3 {DELETING}",
+    # The nodes create this one.
+    "scores": "",
 }
+# Each node applies this at each start.
+DECLARED = """
+topics:
+  scores: {partitions: 3, config: {cleanup.policy: delete}}
+users:
+  game: {}
+acls:
+  - {user: game, allow: [read, write], topic: scores}
+  - {user: game, allow: read, group: leaderboard}
+  - {members: ops, allow: read, topic: orders}
+quotas:
+  - {client-id: '<default>', limits: {consumer_byte_rate: 2MB}}
+"""
 JOBS = [b"job %d" % number for number in range(10)]
 OPEN_JOBS = [JOBS[3], JOBS[6], JOBS[-1]]
 QUICK = SMALL | {"log.cleaner.backoff.ms": 500, "log.retention.check.interval.ms": 500, "group.initial.rebalance.delay.ms": 0}
@@ -55,7 +70,7 @@ SECURITY = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
     "ottla.http.anonymous.enable": "true",
-    "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+    "sasl.enabled.mechanisms": "SCRAM-SHA-512,OAUTHBEARER",
     "ssl.keystore.type": "PEM",
 }
 
@@ -84,6 +99,9 @@ class Life:
         self.target = ending.enter_context(self.single("target").start())
         ottla(f"cert dev {folder}/tls")
         features |= SECURITY | {"ssl.keystore.location": folder / "tls/server.pem"}
+        (folder / "kafka.yaml").write_text(DECLARED)
+        features["ottla.apply.file"] = folder / "kafka.yaml"
+        self.person = Person(folder)
         self.secured_addresses: list[str] = []
         self.nodes, self.address = ending.enter_context(cluster(folder / "source", QUICK | features, self.adapt))
         self.sides = f"--from {self.address} --to {self.target.address}"
@@ -91,6 +109,7 @@ class Life:
         self.admin = AdminClient(client(self.address))
         self.applications = Applications(self.address, seed)
         self.set_up()
+        self.person.log_in(http(self.nodes[0]), ",".join(self.secured_addresses), folder / "tls/ca.pem")
         self.game = ending.enter_context(Game(folder / "game", ",".join(self.secured_addresses), folder / "tls/ca.pem"))
         self.applications.game = self.game
         self.mirror.launch()
@@ -101,6 +120,8 @@ class Life:
         node_id = int(str(node.settings["node.id"]))
         self.secured_addresses += free_addresses(1)
         node.settings["listeners"] = f"{node.settings['listeners']},SASL_SSL://{self.secured_addresses[-1]}"
+        node.settings |= self.person.settings(http(node))
+        node.variables["PASSWORD_GAME"] = PASSWORD
         node.settings["broker.rack"] = f"zone-{node_id}"
         node.settings["log.dirs"] = ",".join(f"{node.folder}/data/{number}" for number in range(node_id))
 
@@ -114,10 +135,8 @@ class Life:
         request = urllib.request.Request(f"http://{http(self.nodes[0])}/subjects/payments-value/versions", schema, {"Content-Type": "application/json"})
         until("the schema is registered", lambda: json.load(DIRECT.open(request, timeout=LIMIT_SECONDS))["id"] == SCHEMA_ID)
         for name, flags in TOPICS.items():
-            self.command(f"topic create {name} {flags}")
-        self.command("user set game", PASSWORD + "\n")
-        self.command("acl allow game --producer --consumer --topic scores --group leaderboard")
-        self.command("quota set --each-client consumer_byte_rate=2MB")
+            if flags:
+                self.command(f"topic create {name} {flags}")
         self.command(f"config set share.auto.offset.reset=earliest --group {QUEUE}")
         for _ in range(25):
             self.applications.send("logs", None, self.applications.dice.randbytes(100_000))
@@ -178,6 +197,11 @@ class Life:
         ledger = self.applications.ledger
         self.expect_soon("the consumer of kafkajs", lambda: self.game.difference(ledger["scores"]))
         self.expect_soon("the receiver of the webhooks", lambda: self.webhooks.difference(ledger["transfers"]))
+        difference = self.person.difference([http(node) for node in self.nodes], sum(map(len, source["orders"].records.values())))
+        self.expect(not difference, f"the member of a group: {difference}")
+        (self.folder / "export.yaml").write_text(self.command("apply --export"))
+        for name in ("kafka", "export"):
+            self.succeeds(f"apply {self.folder}/{name}.yaml --dry-run --exit-code -b {self.address}")
         with self.single("cluster") as node:
             if self.succeeds(f"backup restore {self.url} --data {node.folder}/data"):
                 self.compare("the restored cluster", source, node.start())

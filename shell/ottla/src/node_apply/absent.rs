@@ -7,11 +7,11 @@ use ottla_http::Extensions;
 
 use crate::features::needs;
 
-pub(crate) enum NodeApply {}
+pub(crate) use {AbsentApply as NodeApply, AbsentApply as RunningApply};
 
-pub(crate) type RunningApply = NodeApply;
+pub(crate) enum AbsentApply {}
 
-impl NodeApply {
+impl AbsentApply {
     pub(crate) fn read(config: &BrokerConfig) -> Result<Option<NodeApply>, String> {
         if std::env::var_os("KAFKA_CREATE_TOPICS").is_some() {
             tracing::warn!("{}", needs("KAFKA_CREATE_TOPICS", "tools"));
