@@ -46,6 +46,7 @@ users: {x: {}}
 acls: [{members: ops, allow: read, topic: orders}]
 schemas:
   orders-value: {compatibility: full, versions: [{schema: '"int"'}, {schema: '"string"', force: true}]}
+  numbered: {schema: '"int"', metadata: '{"properties": {"confluent:version": "5"}}'}
 """
 
 
@@ -148,9 +149,22 @@ def three_nodes_start_at_once(folder):
         assert health.returncode == 1 and "604800000 -> 86400000" in health.stdout, health.stdout
 
         ottla(f"topic delete spare -b {address}")
-        ottla(f"topic alter orders -c retention.ms=1d -b {address}")
-        until("the difference is gone", lambda: page(http(nodes[0]), "/readyz") == "ready\n")
-        assert "spare" not in export(), "the node has undone a deletion"
+        ottla(f"topic alter orders -c retention.ms=1d -c segment.ms=2h -b {address}")
+        until("the node has compared again", lambda: "7200000 -> 3600000" in attempt(f"cluster health -b {address}").stdout)
+        assert "spare" not in export() and "7200000" in export(), "the node has undone a change"
+        ottla(f"apply {file} -b {address}")
+        until("the differences are gone", lambda: page(http(nodes[0]), "/readyz") == "ready\n")
+
+
+def with_too_few_brokers(folder):
+    """A client gets the declared topic, and the registry's topic is not created with one replica."""
+    with Node(folder, {"ottla.apply.file": "kafka.yaml", "ottla.http.listen": "off"}, variables={"KAFKA_CREATE_TOPICS": "a:4:3:compact"}) as node:
+        node.prepare()
+        (folder / "kafka.yaml").write_text("""schemas: {s: {schema: '"int"'}}""")
+        assert node.start().line("the schemas wait for more brokers")
+        ottla(f"kcat -P -t a -K : -b {node.address}", "key:value\n")
+        assert re.search("PartitionCount: 4.*compact", ottla(f"kafka-topics --describe --topic a --bootstrap-server {node.address}"))
+        assert node.line("replicas 1 -> 3")
 
 
 def a_wrong_file_prevents_the_start(folder):
@@ -170,6 +184,7 @@ def main():
     os.environ |= {"OTTLA": flags.binary} | {"PASSWORD_" + re.sub(r"\W", "_", name.upper()): "word" for name in NAMES}
     with tempfile.TemporaryDirectory(prefix="apply-") as name:
         a_wrong_file_prevents_the_start(Path(name, "wrong"))
+        with_too_few_brokers(Path(name, "few"))
         three_nodes_start_at_once(Path(name, "three"))
         seeds = range(flags.seed, flags.seed + flags.clusters)
         for seed in seeds:

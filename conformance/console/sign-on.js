@@ -111,8 +111,10 @@ test('a login outlasts a restart, returns to its page, has the rights of its gro
     [await statusWith(session), await statusWith(changed), await statusWith(session, '/topics')],
     [200, 401, 401],
   )
+  const otherTab = await page.context().newPage()
+  await otherTab.goto(`${site}/console/topics/shop.orders`)
   await press(page, 'Log out')
-  await shows(page, 'You are logged out')
+  for (const tab of [page, otherTab]) await shows(tab, 'You are logged out')
   await picture(page, 'logged-out')
   assert.equal(await sessionOf(page), undefined)
   await follow(page, 'Topics')
@@ -197,6 +199,7 @@ test('the commands log in by the device flow, renew the login together, and log 
   const copy = readFileSync(file)
   await run(LOG_OUT)
   assert.equal(JSON.parse(readFileSync(file)).refresh_token, null)
+  await assert.rejects(run('topic list'), /run `ottla login`/)
   writeFileSync(file, copy)
   await assert.rejects(run('topic list'), /invalid_grant.*run `ottla login`/)
 })
@@ -239,4 +242,8 @@ test('a password works while the provider is down', async t => {
 test('a node refuses sign-on without an authorizer', async () => {
   const own = Object.entries(settings).filter(([key]) => /^(config|ottla.console)/.test(key))
   await assert.rejects(Cluster.start({ settings: Object.fromEntries(own) }), /everybody whom the provider knows/)
+  const check = ['config', 'check', '--config', cluster.write('open', Object.fromEntries(own))]
+  await assert.rejects(promisify(execFile)(OTTLA, check), ({ stdout, stderr }) =>
+    /everybody whom/.test(stdout + stderr),
+  )
 })

@@ -156,6 +156,8 @@ def the_chart_applies_its_values_or_refuses_them(_scratch: Path) -> None:
         ("settings.authorizer.class.name=x", "cannot tell nodes from clients"),
         ("settings.node.id=1", "the chart sets node.id itself"),
         ("auth.secretName=a,external.type=LoadBalancer", "set external.domain"),
+        ("apply=topics:", "\n    ottla.apply.file=/etc/ottla/apply.yaml\n"),
+        ("apply=schemas: {s: {file: a.avsc}}", "a file that the pods lack"),
         ("replicas=5", "replicas"),
     ]:
         command = ["helm", "template", "k", str(PACKAGING / "helm/ottla"), "--set", values]

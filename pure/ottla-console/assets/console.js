@@ -21,10 +21,15 @@ const theme = find(document, '#theme', HTMLSelectElement)
 theme.value = recall('theme')
 theme.addEventListener('change', () => remember('theme', (document.documentElement.dataset.theme = theme.value)))
 
+// A logout also ends the other tabs, whose streams would go on.
+const logouts = new BroadcastChannel(placed('/console/logout'))
+const leave = () => location.assign(placed('/console/logged-out'))
+logouts.addEventListener('message', leave)
 on('click', '#log-out', async button => {
   const response = await post('/console/logout', {}).catch(() => null)
-  if (response?.ok) location.assign(placed('/console/logged-out'))
-  else button.textContent = 'Still logged in. Try again'
+  if (!response?.ok) return void (button.textContent = 'Still logged in. Try again')
+  logouts.postMessage(null)
+  leave()
 })
 
 document.addEventListener('keydown', event => {

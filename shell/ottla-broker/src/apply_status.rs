@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_client::NewTopic;
 use ottla_protocol::Str;
 use parking_lot::Mutex;
 
@@ -9,6 +10,7 @@ use parking_lot::Mutex;
 pub struct ApplyStatus {
     /// The declared topics, until the first attempt has ended.
     awaited_topics: Mutex<Option<BTreeSet<Str>>>,
+    waiting_topics: Mutex<Vec<NewTopic>>,
     differences: Mutex<Vec<String>>,
 }
 
@@ -23,6 +25,16 @@ impl ApplyStatus {
     pub fn report(&self, differences: Vec<String>) {
         *self.differences.lock() = differences;
         *self.awaited_topics.lock() = None;
+    }
+
+    /// Names the declared topics that need more brokers. Those may never come, so a client can still auto-create such a topic. It then
+    /// gets the default number of replicas, but its declared partitions and settings, which cannot be corrected without harm.
+    pub fn set_waiting_topics(&self, topics: Vec<NewTopic>) {
+        *self.waiting_topics.lock() = topics;
+    }
+
+    pub(crate) fn waiting_topic(&self, name: &Str) -> Option<NewTopic> {
+        self.waiting_topics.lock().iter().find(|topic| topic.name == *name).cloned()
     }
 
     /// A sentence with the first difference.

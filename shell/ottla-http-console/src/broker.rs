@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::Admin;
 use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::client::Target;
+use ottla_client::{Admin, Error};
 use ottla_console::command::ShellCommand;
 use ottla_console::pages::broker::{
     BrokerPage, BrokerSettingLine, BrokerSettingsPage, ListenerLine, ReplicaLine,
@@ -74,7 +74,10 @@ async fn page(watches: Arc<ConsoleWatches>, call: Arc<HttpCall>) -> HttpResult<B
     let id = broker.id;
     let client = call.client()?;
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-    let asking = ask(&call, &broker, client.retry(Target::Broker(id), &request, |_| Ok(())));
+    let check = |response: &DescribeLogDirsResponse| {
+        Error::check(response.error_code, || format!("describe the logs of broker {id}"), None)
+    };
+    let asking = ask(&call, &broker, client.retry(Target::Broker(id), &request, check));
     let (measure, logs) = tokio::join!(biased; watches.cluster.get(&call), asking);
     let measure = measure?;
     let status = measure.as_ref().map(|measure| &measure.status);

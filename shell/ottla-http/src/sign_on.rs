@@ -63,6 +63,7 @@ impl SignOn {
             client_id: needed("oidc.client.id")?,
             client_secret: value("oidc.client.secret"),
             truststore: own.console_oidc_truststore.clone(),
+            truststore_setting: "ottla.console.oidc.truststore.location",
         };
         client.check(env).await.map_err(|fault| format!("ottla.console.oidc.issuer: {fault}"))?;
         let site = site_of(&needed("oidc.url")?)

@@ -157,6 +157,8 @@ fn check(loaded: &Loaded) -> Exit {
         crate::features::check(&config).map_err(|fault| vec![fault])?;
         crate::features::tier_store(&env, &config).map_err(|fault| vec![fault])?;
         crate::node_backup::NodeBackup::read(&env, &config).map_err(|fault| vec![fault])?;
+        crate::node_apply::NodeApply::read(&config).map_err(|fault| vec![fault])?;
+        ottla_http::sign_on::SignOn::open(&env, &config).await.map_err(|fault| vec![fault])?;
         crate::node_mirror::NodeMirror::read(&env, &config).map(drop).map_err(|fault| vec![fault])
     });
     match checked {

@@ -21,17 +21,20 @@ pub(crate) struct RunningApply {
     admin: Admin<OsEnv>,
     registry: Option<LocalRegistry>,
     status: Arc<ApplyStatus>,
-    has_peers: bool,
+    may_have_peers: bool,
     differences: Vec<String>,
 }
 
 impl NodeApply {
     pub(crate) fn read(config: &BrokerConfig) -> Result<Option<NodeApply>, String> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
+        let replicas = ["default.replication.factor", "offsets.topic.replication.factor"]
+            .map(|key| config.layers.set_value(key)?.trim().parse().ok());
         let sources = StartupSources {
             files: config.ottla.apply_files.iter().map(Into::into).collect(),
             create_topics: variable("KAFKA_CREATE_TOPICS").unwrap_or_default(),
             separators: variable("KAFKA_CREATE_TOPICS_SEPARATOR"),
+            brokers: replicas.into_iter().flatten().max().unwrap_or(1),
         };
         if !config.is_broker() || sources.files.is_empty() && sources.create_topics.is_empty() {
             return Ok(None);
@@ -47,6 +50,7 @@ impl NodeApply {
         let status = Arc::clone(broker.monitor().apply_status());
         status.begin(std::mem::take(&mut apply.topics));
         let callers = broker.callers();
+        let config = callers.config();
         let client = ottla_on_os::client_of(&callers, &HttpCaller::node());
         let registry = local_registry(client.env(), parts);
         RunningApply {
@@ -54,7 +58,7 @@ impl NodeApply {
             admin: Admin::new(client),
             registry,
             status,
-            has_peers: callers.config().has_peers(),
+            may_have_peers: config.has_peers() || config.layers.is_set("controller.listener.names"),
             differences: Vec::new(),
         }
     }
@@ -67,7 +71,7 @@ impl RunningApply {
         let deadline = env.now() + BROKERS_WAIT_MAX;
         loop {
             let (differences, is_waiting) = self.attempt().await;
-            if !is_waiting || !self.has_peers || env.now() >= deadline {
+            if !is_waiting || !self.may_have_peers || env.now() >= deadline {
                 return self.report(differences);
             }
             env.sleep(BROKERS_PAUSE).await;
@@ -101,6 +105,7 @@ impl RunningApply {
             .iter()
             .take(LOGGED_MAX)
             .for_each(|line| tracing::info!("applied: {}", escape_control(line)));
+        self.status.set_waiting_topics(outcome.waiting_topics);
         if outcome.made.len() > LOGGED_MAX {
             tracing::info!("applied {} further changes", outcome.made.len() - LOGGED_MAX);
         }

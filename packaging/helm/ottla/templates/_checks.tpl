@@ -7,6 +7,13 @@
 {{- if or (lt $controllers 1) (gt $controllers $nodes) }}
 {{- fail "controllers must be between 1 and nodes; for a single node set both to 1" }}
 {{- end }}
+{{- range regexSplit "(?m)^---.*$" (default "" $values.apply) -1 }}
+{{- $declared := fromYaml . }}
+{{- with $declared.Error }}{{ fail (printf "apply is not YAML, so no pod would start: %s" .) }}{{ end }}
+{{- if regexMatch "[{,]\"file\":\"[^/]" (toJson (list $declared.schemas $declared.users)) }}
+{{- fail "apply names a file that the pods lack: write a schema as `schema: |`, and take a password from env or /etc/kafka/secrets" }}
+{{- end }}
+{{- end }}
 {{- range list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" }}
 {{- if has . $plan.own }}
 {{- fail (printf "the chart sets %s itself; remove it from settings. For clients outside Kubernetes, set external.type" .) }}

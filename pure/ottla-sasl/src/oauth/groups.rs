@@ -15,7 +15,7 @@ impl ClaimedGroups {
     pub const OMITTED: &str = "the provider has left this user's groups out of the token (_claim_names), so they grant nothing; \
         let it send only the groups that are assigned to this application";
 
-    /// The claim may be a list of names, or one name.
+    /// The claim may be a list of names, one name, or an object with an object for each name, as Zitadel writes its roles.
     pub fn read(claims: &Value, claim_name: &str) -> ClaimedGroups {
         let Some(claim) = find(claims, claim_name) else {
             let are_omitted = claims["_claim_names"].get(claim_name).is_some();
@@ -24,6 +24,9 @@ impl ClaimedGroups {
         let listed = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
         let names = listed.iter().filter_map(Value::as_str).filter(|name| !name.is_empty());
         let mut names = Vec::from_iter(names.map(str::to_owned));
+        let members =
+            claim.as_object().into_iter().flatten().filter(|(_, member)| member.is_object());
+        names.extend(members.map(|(name, _)| name.clone()));
         names.sort_unstable();
         names.dedup();
         ClaimedGroups { names, are_omitted: false }
@@ -55,6 +58,7 @@ mod tests {
                 &["x"],
                 false,
             ),
+            (json!({"roles": {"x": {}, "y": false}}), "roles", &["x"], false),
             (json!({"roles": ["x"]}), "groups", &[], false),
             (json!({"_claim_names": {"groups": "src1"}}), "groups", &[], true),
         ] {

@@ -173,7 +173,7 @@ impl RecordShape {
                         cell.contains(|letter: char| letter.is_ascii_digit())
                             && !cell.contains([',', '#'])
                             && !json::is_number(cell.trim())
-                            && !(decimal == Some(DecimalMark::Comma) && is_grouped(cell))
+                            && (decimal != Some(DecimalMark::Comma) || !is_grouped(cell))
                     }),
                 };
                 self.text_columns.extend(is_text.then_some(at));

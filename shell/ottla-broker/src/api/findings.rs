@@ -28,10 +28,14 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         let finding = |place| NodeFinding { problem: problem.to_owned(), place };
         findings.extend(places.take(FINDINGS_MAX).map(finding));
     };
-    add(
-        "declared changes are not made (ottla.apply.file, KAFKA_CREATE_TOPICS)",
-        &mut node.apply_status.differences().into_iter(),
-    );
+    // Many compose files have the variable with more replicas than brokers, and their health checks must still pass.
+    let (of_variable, of_files): (Vec<_>, Vec<_>) = node
+        .apply_status
+        .differences()
+        .into_iter()
+        .partition(|line| line.starts_with("KAFKA_CREATE_TOPICS:"));
+    add("changes of ottla.apply.file are not made", &mut of_files.into_iter());
+    add(&format!("{NOTE_PREFIX}topics are not as declared"), &mut of_variable.into_iter());
     let absent = node.partitions.absent(&image).into_iter();
     add(
         "replicas are in a missing directory: mount it, or set ottla.log.dirs.lost",

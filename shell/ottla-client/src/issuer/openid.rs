@@ -17,6 +17,8 @@ pub struct OpenIdClient {
     pub client_secret: Option<String>,
     /// A PEM file with the provider's CAs.
     pub truststore: Option<String>,
+    /// The key or the flag that sets `truststore`, for errors.
+    pub truststore_setting: &'static str,
 }
 
 /// A failed request. Its message has no secret.
@@ -83,7 +85,14 @@ impl OpenIdClient {
     ) -> Result<Value, ProviderError> {
         let token = tokens["access_token"].as_str().unwrap_or_default();
         let url = provider.endpoint("userinfo_endpoint")?;
-        self.fetch(env, url, Some((&format!("Bearer {token}"), "")), &[token]).await
+        let claims = self.fetch(env, url, Some((&format!("Bearer {token}"), "")), &[token]).await?;
+        if claims.is_object() {
+            Ok(claims)
+        } else {
+            Err("the provider's userinfo endpoint answers with something other than plain JSON"
+                .to_owned()
+                .into())
+        }
     }
 
     /// Sends a form to an endpoint, with the client's credentials (RFC 6749, section 2.3.1).
@@ -136,7 +145,9 @@ impl OpenIdClient {
         let url = self.address(env, url).await?;
         let (status, body) = url.fetch(env, post).await.map_err(|fault| ProviderError {
             is_temporary: true,
-            ..format!("cannot reach the provider at {url}: {fault}").into()
+            ..format!("cannot reach the provider at {url}: {fault}")
+                .replace(TRUSTSTORE_KEY, self.truststore_setting)
+                .into()
         })?;
         let document: Value = serde_json::from_slice(&body).unwrap_or_default();
         let code = document["error"].as_str().unwrap_or_default().to_owned();
@@ -156,14 +167,17 @@ impl OpenIdClient {
         let url = url.to_owned();
         let truststore = self.truststore.clone();
         let ssl = move |key: &str| match key {
-            "ssl.truststore.location" => truststore.clone(),
+            TRUSTSTORE_KEY => truststore.clone(),
             "ssl.truststore.type" => Some("PEM".to_owned()),
             _ => None,
         };
         let parsed = env.run_blocking(move || IssuerUrl::parse(&url, ssl, reading.disk())).await;
-        parsed.map_err(|_| "the process is stopping")?
+        parsed
+            .map_err(|_| "the process is stopping")?
+            .map_err(|fault| fault.replace(TRUSTSTORE_KEY, self.truststore_setting))
     }
 }
 
+const TRUSTSTORE_KEY: &str = "ssl.truststore.location";
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 const SECRET_FIELDS: [&str; 5] = ["code", "code_verifier", "device_code", "refresh_token", "token"];

@@ -24,9 +24,13 @@ pub struct StoredLogin {
     pub refresh_token: Option<String>,
     /// The time at which the ID token arrived, by this machine's clock, which may differ from the provider's.
     pub received_ms: i64,
+    /// The time of the last refresh that has failed, or 0.
+    pub failed_ms: i64,
 }
 
 impl StoredLogin {
+    pub const TRUSTSTORE_FLAG: &str = "ottla login --truststore";
+
     /// `None` if there is no such file.
     ///
     /// # Errors
@@ -57,11 +61,13 @@ impl StoredLogin {
                 client_id: text("client_id")?,
                 client_secret: text("client_secret"),
                 truststore: text("truststore"),
+                truststore_setting: Self::TRUSTSTORE_FLAG,
             },
             scope: text("scope"),
             id_token: text("id_token"),
             refresh_token: text("refresh_token"),
             received_ms: file["received_ms"].as_i64()?,
+            failed_ms: file["failed_ms"].as_i64().unwrap_or(0),
         })
     }
 
@@ -70,7 +76,7 @@ impl StoredLogin {
     /// # Errors
     /// If the file cannot be written.
     pub fn write(&self, path: &Path) -> Result<(), String> {
-        let OpenIdClient { issuer, client_id, client_secret, truststore } = &self.client;
+        let OpenIdClient { issuer, client_id, client_secret, truststore, .. } = &self.client;
         let file = json!({
             "version": VERSION,
             "issuer": issuer,
@@ -81,6 +87,7 @@ impl StoredLogin {
             "id_token": self.id_token,
             "refresh_token": self.refresh_token,
             "received_ms": self.received_ms,
+            "failed_ms": self.failed_ms,
         });
         let unfinished = path.with_extension("tmp");
         OsDisk
@@ -131,6 +138,7 @@ impl StoredLogin {
         self.refresh_token =
             tokens["refresh_token"].as_str().map(str::to_owned).or(self.refresh_token.take());
         self.received_ms = now_ms;
+        self.failed_ms = 0;
         Ok(())
     }
 
@@ -146,7 +154,7 @@ impl StoredLogin {
         path: &Path,
     ) -> Result<String, ProviderError> {
         let login = StoredLogin::read(path)?.unwrap_or_default();
-        if let Some(token) = login.token_within(REFRESH_PERCENT, env.wall_ms()) {
+        if let Some(token) = login.token_without_refresh(env.wall_ms()) {
             return Ok(token);
         }
         // The refresh has a task of its own, so that the new refresh token is stored even if this connection is given up.
@@ -161,17 +169,34 @@ impl StoredLogin {
     async fn refresh<E: Env>(env: E, path: PathBuf) -> Result<String, ProviderError> {
         let _lock = StoredLogin::lock(&env, &path).await?;
         let mut login = StoredLogin::read(&path)?.unwrap_or_default();
-        if let Some(token) = login.token_within(REFRESH_PERCENT, env.wall_ms()) {
+        if let Some(token) = login.token_without_refresh(env.wall_ms()) {
             return Ok(token);
         }
         let refresh_token =
             login.refresh_token.as_deref().ok_or_else(|| "the login has ended".to_owned())?;
-        let provider = login.client.discover(&env).await?;
         let fields = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
-        let tokens = login.client.post(&env, &provider, "token_endpoint", &fields).await?;
-        login.take_tokens(&tokens, env.wall_ms())?;
+        let asking = async {
+            login
+                .client
+                .post(&env, &login.client.discover(&env).await?, "token_endpoint", &fields)
+                .await
+        };
+        let outcome =
+            asking.await.and_then(|tokens| Ok(login.take_tokens(&tokens, env.wall_ms())?));
+        if outcome.is_err() {
+            login.failed_ms = env.wall_ms();
+        }
         login.write(&path)?;
-        Ok(login.id_token.unwrap_or_default())
+        outcome.map(|()| login.id_token.unwrap_or_default())
+    }
+
+    /// After a failed refresh, a valid token serves for a while without another. Otherwise each connection would wait for a provider that hangs.
+    fn token_without_refresh(&self, now_ms: i64) -> Option<String> {
+        let is_backing_off = (0..BACKOFF_MS).contains(&now_ms.saturating_sub(self.failed_ms));
+        self.token_within(
+            if is_backing_off { LAST_REFRESH_PERCENT } else { REFRESH_PERCENT },
+            now_ms,
+        )
     }
 
     /// The ID token, unless more than `percent` of its life are over.
@@ -188,6 +213,8 @@ impl StoredLogin {
 const VERSION: i64 = 1;
 /// A connection renews its session later in the token's life, and must then get a new token.
 const REFRESH_PERCENT: u8 = 50;
+const LAST_REFRESH_PERCENT: u8 = 95;
+const BACKOFF_MS: i64 = 300_000;
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(20);
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
@@ -205,6 +232,11 @@ mod tests {
         let is_current = [899_999, 900_000, 949_999, 950_000]
             .map(|now_ms| login.token_within(50, now_ms).is_some());
         assert_eq!(is_current, [false, true, true, false]);
+        let after_failure = StoredLogin { failed_ms: 950_000, ..login };
+        assert_eq!(
+            [990_000, 995_000].map(|now_ms| after_failure.token_without_refresh(now_ms).is_some()),
+            [true, false]
+        );
         assert!(StoredLogin::parse(file.replace(":1,", ":2,").as_bytes()).is_none());
     }
 }

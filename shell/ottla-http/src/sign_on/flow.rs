@@ -160,7 +160,16 @@ impl SignOn {
         let rules = ClaimRules { issuer: Some(provider.issuer().to_owned()), ..self.rules.clone() };
         let mut token = IdToken::check(token, &public_keys, &rules, &keys.derive("nonce", state))?;
         if token.lacks_claims() && provider.has_endpoint("userinfo_endpoint") {
-            token.complete(&client.userinfo(env, &provider, &tokens).await?)?;
+            match client.userinfo(env, &provider, &tokens).await {
+                // Providers leave out an empty list of groups, and some never open this endpoint to a client.
+                Err(error) if !error.is_temporary && token.holder(env.wall_ms()).is_ok() => {
+                    tracing::warn!(
+                        "a user logs in without groups: the ID token has none, and {}",
+                        error.message
+                    );
+                }
+                userinfo => token.complete(&userinfo?)?,
+            }
         }
         Ok(token.holder(env.wall_ms())?)
     }

@@ -112,7 +112,14 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
     print_lines("note", &notes);
     print_lines("warning", &schemas.warnings);
     errors.append(&mut schemas.errors);
-    errors.extend(Execution { admin, mode: ExecutionMode::Validate }.run(&changes).await?);
+    let validation = Execution { admin, mode: ExecutionMode::Validate };
+    match validation.run(&changes).await {
+        // A user who may only read can still compare.
+        Err(Failure::Denied(text)) if flags.exit_code => {
+            print_lines("warning", &[format!("the plan is not validated: {text}")])
+        }
+        validated => errors.extend(validated?),
+    }
     if !flags.allow_lockout {
         errors.extend(lockout::check(admin, &state, &changes).await?);
     }

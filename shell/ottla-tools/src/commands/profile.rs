@@ -8,7 +8,7 @@ use ottla_env::os::OsDisk;
 use serde_json::json;
 
 use super::profiles::{self, ConnectionProfile, ProfileFile};
-use super::{CommandResult, Failure, Format, registry, table};
+use super::{CommandResult, Failure, Format, registry, sign_on, table};
 use crate::exit::Exit;
 use crate::output;
 
@@ -108,6 +108,8 @@ fn act(command: &ProfileCommand) -> CommandResult {
         ProfileCommand::Delete { profile: name } => {
             let tokens = profiles::login_path(name);
             if OsDisk.try_exists(&tokens)? {
+                let _reported =
+                    sign_on::log_out(&sign_on::LoginProfile { profile: Some(name.clone()) });
                 OsDisk.remove_file(&tokens)?;
             }
             file.profiles.remove(name);

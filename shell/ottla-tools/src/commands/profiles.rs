@@ -94,7 +94,10 @@ impl ProfileFile {
             return Ok(ConnectionProfile::default());
         };
         let mut profile = self.named(name)?;
-        if is_logged_in(name)? {
+        // After a logout the file still counts, so that a command says how to log in.
+        if is_logged_in(name)?
+            || profile.command_config.is_none() && OsDisk.try_exists(&login_path(name))?
+        {
             profile.command_config = Some(login_path(name));
         }
         Ok(profile)

@@ -44,7 +44,7 @@ pub struct LogIn {
 pub struct LoginProfile {
     /// The profile whose commands use the login. By default the one in use.
     #[arg(long, value_name = "NAME", env = "OTTLA_PROFILE")]
-    profile: Option<String>,
+    pub(super) profile: Option<String>,
 }
 
 pub fn log_in(flags: &LogIn) -> Exit {
@@ -58,6 +58,7 @@ pub fn log_in(flags: &LogIn) -> Exit {
         login.take_tokens(&tokens, env.wall_ms()).map_err(Failure::Other)?;
         path.parent().map_or(Ok(()), |folder| OsDisk.create_dir_all(folder))?;
         let lock = StoredLogin::lock(&env, &path).await?;
+        let before = StoredLogin::read(&path).ok().flatten();
         login.write(&path).map_err(Failure::Other)?;
         drop(lock);
         let userinfo = login.client.userinfo(&env, &provider, &tokens).await.unwrap_or_default();
@@ -67,13 +68,25 @@ pub fn log_in(flags: &LogIn) -> Exit {
             timeout: CHECK_MAX,
             ..ClusterFlags::default()
         };
-        connection.connect(env).await.inspect_err(|_| {
-            output::eprint_line(&escape_control(&format!(
-                "note: the login is stored, but the cluster has not accepted it. Its listener needs OAUTHBEARER, and {} in \
-                 sasl.oauthbearer.expected.audience; the node's log has the reason for a refusal",
+        if let Err(failure) = connection.connect(env.clone()).await {
+            if matches!(failure.exit(), Exit::CannotConnect | Exit::TimedOut) {
+                output::eprint_line(
+                    "note: the login is stored, but the cluster could not check it",
+                );
+                return Err(failure);
+            }
+            let _lock = StoredLogin::lock(&env, &path).await?;
+            match before {
+                Some(before) => before.write(&path).map_err(Failure::Other)?,
+                None => OsDisk.remove_file(&path)?,
+            }
+            return Err(Failure::Denied(format!(
+                "the cluster has refused the login, so the profile stays as it was: {}. The node's log has the reason. Often \
+                 its listener lacks OAUTHBEARER, or {:?} in sasl.oauthbearer.expected.audience",
+                failure.text(),
                 login.client.client_id
             )));
-        })?;
+        }
         let claims = login.claims();
         let user =
             ["preferred_username", "email", "sub"].iter().find_map(|name| claims[name].as_str());
@@ -99,6 +112,12 @@ pub fn log_out(flags: &LoginProfile) -> Exit {
             revoke(&env, &login).await.inspect_err(|_| {
                 output::eprint_line("note: the tokens are deleted here, but a copy of them would still work; end the session at the provider");
             })?;
+        }
+        if let Some(file) = ProfileFile::read()?.named(&profile)?.command_config {
+            output::eprint_line(&format!(
+                "note: commands now use the login in {}, if it has one",
+                file.display()
+            ));
         }
         output::print(&format!("{profile} is logged out\n"));
         Ok(Exit::Done)
@@ -130,6 +149,7 @@ impl LogIn {
             client.client_secret = None;
         }
         let truststore = self.truststore.as_ref().map(std::path::absolute).transpose()?;
+        client.truststore_setting = StoredLogin::TRUSTSTORE_FLAG;
         client.issuer = self.issuer.clone().unwrap_or(client.issuer);
         client.client_secret =
             self.client_secret.clone().or(client.client_secret).filter(|secret| !secret.is_empty());

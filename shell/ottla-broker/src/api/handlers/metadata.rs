@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::{Scope, keys};
 use ottla_env::Env;
 use ottla_metadata::controller::{NewInternalTopic, Refusal};
 use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
@@ -247,7 +248,17 @@ fn auto_topic<E: Env>(node: &Node<E>, name: &Str) -> NewInternalTopic {
     match name.as_str() {
         Groups::TOPIC => Groups::new_topic(&config),
         Transactions::TOPIC => Transactions::new_topic(&config),
-        _ => NewInternalTopic::auto(name.clone()),
+        _ => {
+            let mut topic = NewInternalTopic::auto(name.clone());
+            if let Some(declared) = node.apply_status.waiting_topic(name) {
+                let known = |(key, value): &(Str, Str)| {
+                    Some((keys::find(Scope::Topic, key)?.name, value.to_string()))
+                };
+                topic.num_partitions = declared.partitions.unwrap_or(topic.num_partitions);
+                topic.configs = declared.configs.iter().filter_map(known).collect();
+            }
+            topic
+        }
     }
 }
 

@@ -129,8 +129,19 @@ async fn subject(registry: &RegistryClient, name: &str) -> CommandResult<String>
         .as_str()
         .and_then(CompatibilityLevel::from_name)
         .unwrap_or(CompatibilityLevel::Backward);
-    let mut names_level = level != CompatibilityLevel::Backward
-        || schemas::own_level(registry, name).await?.is_some();
+    let own = schemas::own_settings(registry, name).await?;
+    for key in own
+        .as_object()
+        .into_iter()
+        .flat_map(|all| all.keys())
+        .filter(|key| *key != "compatibilityLevel")
+    {
+        output::eprint_line(&format!(
+            "warning: the export lacks the setting {key:?} of the subject {name:?}"
+        ));
+    }
+    let mut names_level =
+        level != CompatibilityLevel::Backward || own["compatibilityLevel"].is_string();
     let mut text = String::new();
     let mut earlier = Vec::new();
     for number in versions(registry, name).await? {

@@ -151,8 +151,15 @@ fn version(
         let parsed = node.text().ok().and_then(|text| serde_json::from_str(text).ok());
         parsed.ok_or_else(|| node.error("write the registry's JSON here, in single quotes"))
     };
+    let mut metadata: Option<serde_json::Value> = metadata.map(json).transpose()?;
+    // A registry writes its own number of the version into this property, and would then not find the schema again.
+    if let Some(properties) =
+        metadata.as_mut().and_then(|all| all.get_mut("properties")?.as_object_mut())
+    {
+        properties.remove("confluent:version");
+    }
     Ok(DeclaredSchema {
-        metadata: metadata.map(json).transpose()?,
+        metadata,
         rule_set: rule_set.map(json).transpose()?,
         is_forced: force.map_or(Ok(false), boolean)?,
         format: format

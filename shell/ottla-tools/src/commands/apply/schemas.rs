@@ -176,8 +176,9 @@ impl<'a> SchemaPlan<'a> {
                         schema::add(registry, subject, &body, false).await?;
                         look_up(registry, subject, &body).await
                     };
-                    let added = adding.await.map_err(|failure| {
-                        Failure::Other(version.location.error(failure.text()))
+                    let added = adding.await.map_err(|failure| match failure {
+                        Failure::NotFound(text) => Failure::NotFound(version.location.error(text)),
+                        _ => Failure::Other(version.location.error(failure.text())),
                     })?;
                     registered.insert(position(subject, *index), added);
                 }
@@ -201,12 +202,12 @@ async fn look_up(
 }
 
 /// The compatibility level that is set on the subject itself.
-pub(super) async fn own_level(
-    registry: &RegistryClient,
-    subject: &str,
-) -> CommandResult<Option<String>> {
-    let config = optional(registry.get::<Value>(&format!("/config/{}", escaped(subject))).await)?;
-    Ok(config.and_then(|config| Some(config["compatibilityLevel"].as_str()?.to_owned())))
+async fn own_level(registry: &RegistryClient, subject: &str) -> CommandResult<Option<String>> {
+    Ok(own_settings(registry, subject).await?["compatibilityLevel"].as_str().map(str::to_owned))
+}
+
+pub(super) async fn own_settings(registry: &RegistryClient, subject: &str) -> CommandResult<Value> {
+    Ok(optional(registry.get(&format!("/config/{}", escaped(subject))).await)?.unwrap_or_default())
 }
 
 async fn check_compatibility(

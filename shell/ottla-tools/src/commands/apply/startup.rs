@@ -1,15 +1,15 @@
 //! Applies `ottla.apply.file` and `KAFKA_CREATE_TOPICS` inside a node that starts (ADR 64).
 //!
 //! Nobody reads the plan, and a refusal could keep a cluster down. So the node makes each change that is harmless and valid, and
-//! reports the others as differences. While some are left, it compares again from time to time. It then acts only on what has differed
-//! since its start. Otherwise it would create a topic again that an operator has just deleted.
+//! reports the others as differences. While some are left, it compares again from time to time. It then only repeats the steps that
+//! have failed. Otherwise it would undo what an operator has just changed, or what another node has taken from a newer file.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use ottla_client::Admin;
-use ottla_client::admin::Resource;
+use ottla_client::admin::{NewTopic, Resource};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str};
@@ -26,10 +26,14 @@ use crate::commands::{CommandResult, Failure};
 
 pub struct StartupApply {
     sources: StartupSources,
-    /// What differed at the last comparison, by [`subject_of`]. `None` before the first.
+    /// The steps of the last pass, by [`identity`]. `None` before the first.
     pending: Option<BTreeSet<String>>,
+    /// The topics that this node could not create. A client may have done so since, with fewer replicas.
+    rejected_topics: BTreeSet<Str>,
     /// The subjects that differed at the last comparison. `None` before the first.
     pending_schemas: Option<BTreeSet<String>>,
+    /// The registry has stored a schema in another form, so each further attempt would add a version.
+    schema_fault: Option<String>,
     /// The declared topics.
     pub topics: BTreeSet<Str>,
     /// The fields of the files that have no effect.
@@ -42,6 +46,8 @@ pub struct StartupSources {
     /// The value of `KAFKA_CREATE_TOPICS`.
     pub create_topics: String,
     pub separators: Option<String>,
+    /// The number of brokers that the node's settings expect.
+    pub brokers: usize,
 }
 
 #[derive(Debug, Default)]
@@ -49,6 +55,8 @@ pub struct ApplyOutcome {
     /// The lines of the changes that were made.
     pub made: Vec<String>,
     pub differences: Vec<String>,
+    /// The topics that need more brokers.
+    pub waiting_topics: Vec<NewTopic>,
     /// Brokers are missing or have not answered, so a later attempt may do more.
     pub is_waiting: bool,
 }
@@ -75,7 +83,15 @@ impl StartupApply {
             return Err(format!("ottla.apply.file: {}", errors.join("\n")));
         }
         let topics = topics.unwrap_or_default().into_keys().collect();
-        Ok(StartupApply { sources, pending: None, pending_schemas: None, topics, warnings })
+        Ok(StartupApply {
+            sources,
+            pending: None,
+            rejected_topics: BTreeSet::new(),
+            pending_schemas: None,
+            schema_fault: None,
+            topics,
+            warnings,
+        })
     }
 
     /// Makes changes and compares again, until two comparisons agree. Other nodes may do the same at the same time.
@@ -89,6 +105,7 @@ impl StartupApply {
             let made = outcome.made.len();
             let differences = std::mem::take(&mut outcome.differences);
             outcome.is_waiting = false;
+            outcome.waiting_topics.clear();
             if let Err(failure) = self.pass(admin, registry, &mut outcome).await {
                 outcome.differences.push(failure.text());
                 outcome.is_waiting = true;
@@ -129,7 +146,14 @@ impl StartupApply {
                 match failure {
                     None => outcome.made.push(step.to_string()),
                     Some(failure) => {
-                        outcome.is_waiting |= failure.is(ErrorCode::InvalidReplicationFactor);
+                        if let Change::CreateTopic(topic) = &step.change {
+                            self.rejected_topics.insert(topic.name.clone());
+                            outcome.waiting_topics.extend(
+                                failure
+                                    .is(ErrorCode::InvalidReplicationFactor)
+                                    .then(|| topic.clone()),
+                            );
+                        }
                         outcome.differences.push(step.error(failure.text()));
                     }
                 }
@@ -140,22 +164,44 @@ impl StartupApply {
             Err(Failure::Other(rejection)) => outcome.differences.push(rejection),
             Err(failure) => return Err(failure),
         }
-        if !declared.subjects.is_empty() {
-            match registry {
-                Some(routes) => {
-                    self.apply_schemas(
-                        &RegistryClient::of_node(env.clone(), routes.clone(), REGISTRY_WAIT_MAX),
-                        &declared,
-                        outcome,
-                    )
-                    .await?
-                }
-                None => outcome
-                    .differences
-                    .push("the files declare schemas, and this broker has no registry".to_owned()),
-            }
+        outcome.is_waiting = !outcome.waiting_topics.is_empty();
+        if declared.subjects.is_empty()
+            || self.pending_schemas.as_ref().is_some_and(BTreeSet::is_empty)
+        {
+            return Ok(());
         }
-        Ok(())
+        let Some(routes) = registry else {
+            outcome
+                .differences
+                .push("the files declare schemas, and this broker has no registry".to_owned());
+            return Ok(());
+        };
+        // The first schema creates the registry's topic, which gets only as many replicas as there are brokers.
+        let cluster = admin.list_topics().await?;
+        let has_topic =
+            cluster.topics.get("_schemas").is_some_and(|topic| !topic.partitions.is_empty());
+        let replicas = declared
+            .topics
+            .iter()
+            .flatten()
+            .filter_map(|(_, (topic, _))| usize::try_from(topic.replicas?).ok());
+        if !has_topic
+            && cluster.brokers.len()
+                < replicas.fold(self.sources.brokers, usize::max).min(SCHEMA_REPLICAS)
+        {
+            outcome.is_waiting = true;
+            outcome.differences.push(
+                "the schemas wait for more brokers, so that their topic gets its replicas"
+                    .to_owned(),
+            );
+            return Ok(());
+        }
+        self.apply_schemas(
+            &RegistryClient::of_node(env.clone(), routes.clone(), REGISTRY_WAIT_MAX),
+            &declared,
+            outcome,
+        )
+        .await
     }
 
     /// Plans the steps that this node may take, and adds the others to `differences`.
@@ -165,31 +211,37 @@ impl StartupApply {
         state: &ClusterState,
         differences: &mut Vec<String>,
     ) -> Vec<PlanStep> {
-        let mut pending = BTreeSet::new();
+        for (name, (topic, _)) in declared.topics.iter_mut().flatten() {
+            topic.is_only_created &= !self.rejected_topics.contains(name);
+        }
         // Each turn takes something out of the declaration. Without it, another setting may begin to cost records.
-        loop {
-            let mut plan =
+        let mut plan = loop {
+            let plan =
                 Plan::new(declared, state, &PlanOptions { prune: &[], resets_passwords: false });
-            plan.changes.retain(|step| {
-                self.pending.as_ref().is_none_or(|known| known.contains(&subject_of(step)))
-            });
-            for step in &plan.changes {
-                pending.insert(subject_of(step));
-                // Somebody else may create the topic first, and with other settings.
-                if let Change::CreateTopic(topic) = &step.change {
-                    pending.insert(format!("topic {}", topic.name));
-                }
-            }
             let count = differences.len();
             differences.extend(plan.changes.iter().filter_map(|step| withdraw(step, declared)));
             if differences.len() == count {
-                differences.append(&mut plan.errors);
-                // Without one of its denials, a set of ACLs would allow too much.
-                plan.changes.retain(|step| !(plan.has_invalid_acl && step.change.is_acl()));
-                self.pending = Some(pending);
-                return plan.changes;
+                break plan;
             }
-        }
+        };
+        differences.append(&mut plan.errors);
+        let is_pending = |step: &PlanStep| {
+            self.pending.as_ref().is_none_or(|pending| pending.contains(&identity(step)))
+        };
+        // Without one of its denials, a set of ACLs would allow too much.
+        let takes_acls = !plan.has_invalid_acl
+            && plan.changes.iter().filter(|step| step.change.is_acl()).all(is_pending);
+        let (steps, others): (Vec<_>, Vec<_>) = plan
+            .changes
+            .into_iter()
+            .partition(|step| if step.change.is_acl() { takes_acls } else { is_pending(step) });
+        differences.extend(
+            others
+                .iter()
+                .map(|step| step.error(format_args!("{step} needs `ottla apply` or a restart"))),
+        );
+        self.pending = Some(steps.iter().map(identity).collect());
+        steps
     }
 
     async fn apply_schemas(
@@ -198,13 +250,17 @@ impl StartupApply {
         declared: &Declaration,
         outcome: &mut ApplyOutcome,
     ) -> CommandResult<()> {
-        if self.pending_schemas.as_ref().is_some_and(BTreeSet::is_empty) {
-            return Ok(());
-        }
         let mut plan = SchemaPlan::new(registry, declared).await?;
         self.pending_schemas = Some(plan.keep_valid(self.pending_schemas.as_ref()));
         outcome.differences.append(&mut plan.errors);
+        if let Some(fault) = &self.schema_fault {
+            outcome.differences.extend(plan.lines().next().map(|_| fault.clone()));
+            return Ok(());
+        }
         match plan.carry_out(registry).await {
+            Err(Failure::NotFound(fault)) => {
+                outcome.differences.push(self.schema_fault.insert(fault).clone())
+            }
             Ok(()) => outcome.made.extend(plan.lines()),
             Err(failure) => {
                 outcome.is_waiting = true;
@@ -222,9 +278,9 @@ fn withdraw(step: &PlanStep, declared: &mut Declaration) -> Option<String> {
         // The topic's other changes wait too, because a higher min.insync.replicas may need the replicas.
         Change::AddReplicas { topic, .. } => {
             declared.topics.as_mut()?.get_mut(topic)?.0.is_only_created = true;
-            return Some(
-                step.error(format_args!("{step} copies its records, and needs `ottla apply`")),
-            );
+            return Some(step.error(format_args!(
+                "{step} copies its records, and needs `ottla topic alter --replicas`"
+            )));
         }
         _ if step.cost.is_none() => return None,
         Change::AddPartitions { topic, .. } => {
@@ -241,19 +297,14 @@ fn withdraw(step: &PlanStep, declared: &mut Declaration) -> Option<String> {
     Some(step.error(format_args!("{step} needs `ottla apply --allow-data-loss`")))
 }
 
-/// Names what a step changes, without the values, so that a corrected file still counts.
-fn subject_of(step: &PlanStep) -> String {
+/// The line of a step has its old and its new values. A new topic is named without them, so that a corrected file counts.
+fn identity(step: &PlanStep) -> String {
     match &step.change {
-        Change::CreateTopic(topic) => format!("new topic {}", topic.name),
-        Change::AddPartitions { topic, .. }
-        | Change::AddReplicas { topic, .. }
-        | Change::Configure(Resource::Topic(topic), _) => format!("topic {topic}"),
-        Change::Configure(resource, _) => format!("{resource:?}"),
-        Change::AlterQuota(holder, _) => format!("{holder:?}"),
-        Change::CreateAcl(_) => "ACLs".to_owned(),
+        Change::CreateTopic(topic) => topic.name.to_string(),
         _ => step.to_string(),
     }
 }
 
+const SCHEMA_REPLICAS: usize = 3;
 const PASSES_MAX: usize = 8;
 const REGISTRY_WAIT_MAX: Duration = Duration::from_secs(30);
