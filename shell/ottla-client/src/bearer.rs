@@ -181,6 +181,9 @@ impl BearerLogin {
     pub(crate) async fn refused(&self, wall_ms: i64) {
         /// Limits the rate of token requests if brokers reject every token.
         const PAUSE_MS: i64 = 5000;
+        if let BearerSource::Stored(path) = &self.source {
+            let _or_at_the_next_refusal = StoredLogin::expire(path, wall_ms - PAUSE_MS);
+        }
         if let Some((_, until_ms)) = &mut *self.held.lock().await {
             *until_ms = (wall_ms + PAUSE_MS).min(*until_ms);
         }

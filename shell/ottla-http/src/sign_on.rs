@@ -65,7 +65,10 @@ impl SignOn {
             truststore: own.console_oidc_truststore.clone(),
             truststore_setting: "ottla.console.oidc.truststore.location",
         };
-        client.check(env).await.map_err(|fault| format!("ottla.console.oidc.issuer: {fault}"))?;
+        client
+            .check(env)
+            .await
+            .map_err(|fault| format!("the console's sign-on (ottla.console.oidc.*): {fault}"))?;
         let site = site_of(&needed("oidc.url")?)
             .ok_or("ottla.console.oidc.url must be the address that people open, such as https://kafka.example.com")?;
         let secret = value("session.secret").filter(|secret| secret.len() >= SECRET_BYTES_MIN).ok_or_else(|| {

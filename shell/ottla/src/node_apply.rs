@@ -28,13 +28,11 @@ pub(crate) struct RunningApply {
 impl NodeApply {
     pub(crate) fn read(config: &BrokerConfig) -> Result<Option<NodeApply>, String> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
-        let replicas = ["default.replication.factor", "offsets.topic.replication.factor"]
-            .map(|key| config.layers.set_value(key)?.trim().parse().ok());
         let sources = StartupSources {
             files: config.ottla.apply_files.iter().map(Into::into).collect(),
             create_topics: variable("KAFKA_CREATE_TOPICS").unwrap_or_default(),
             separators: variable("KAFKA_CREATE_TOPICS_SEPARATOR"),
-            brokers: replicas.into_iter().flatten().max().unwrap_or(1),
+            brokers: expected_brokers(config).unwrap_or(1),
         };
         if !config.is_broker() || sources.files.is_empty() && sources.create_topics.is_empty() {
             return Ok(None);
@@ -58,7 +56,7 @@ impl NodeApply {
             admin: Admin::new(client),
             registry,
             status,
-            may_have_peers: config.has_peers() || config.layers.is_set("controller.listener.names"),
+            may_have_peers: may_have_peers(&config),
             differences: Vec::new(),
         }
     }
@@ -105,6 +103,11 @@ impl RunningApply {
             .iter()
             .take(LOGGED_MAX)
             .for_each(|line| tracing::info!("applied: {}", escape_control(line)));
+        outcome
+            .notes
+            .iter()
+            .take(LOGGED_MAX)
+            .for_each(|note| tracing::info!("ottla apply: {}", escape_control(note)));
         self.status.set_waiting_topics(outcome.waiting_topics);
         if outcome.made.len() > LOGGED_MAX {
             tracing::info!("applied {} further changes", outcome.made.len() - LOGGED_MAX);
@@ -122,6 +125,20 @@ impl RunningApply {
         self.status.report(differences.clone());
         self.differences = differences;
     }
+}
+
+/// The highest replication factor that the settings name.
+fn expected_brokers(config: &BrokerConfig) -> Option<usize> {
+    let keys = ["default.replication.factor", "offsets.topic.replication.factor"];
+    keys.iter().filter_map(|key| config.layers.set_value(key)?.trim().parse().ok()).max()
+}
+
+/// The only voter cannot know whether brokers will come. It does not wait for `KAFKA_CREATE_TOPICS` alone, whose usual example has three
+/// replicas for one broker.
+fn may_have_peers(config: &BrokerConfig) -> bool {
+    let is_likely =
+        config.layers.is_set("controller.listener.names") && !config.ottla.apply_files.is_empty();
+    config.has_peers() || expected_brokers(config).map_or(is_likely, |count| count > 1)
 }
 
 #[cfg(feature = "schemas")]

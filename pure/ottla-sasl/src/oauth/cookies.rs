@@ -135,6 +135,7 @@ mod tests {
         let holder = TokenHolder {
             user: "ann".into(),
             groups: ClaimedGroups { names, are_omitted: false },
+            audiences: Vec::new(),
             session_end_ms: 1,
         };
         let content = SignOnSession::content_for(&holder, |name| name.ends_with("299")).unwrap();

@@ -44,6 +44,7 @@ pub struct ClaimRules {
 pub struct TokenHolder {
     pub user: String,
     pub groups: ClaimedGroups,
+    pub audiences: Vec<String>,
     /// When the session must end, in milliseconds since 1970. Always later than the time of the check.
     pub session_end_ms: i64,
 }
@@ -137,10 +138,8 @@ impl ClaimRules {
         if self.issuer.as_ref().is_some_and(|issuer| claims["iss"] != *issuer) {
             return Err(Token("is not from sasl.oauthbearer.expected.issuer"));
         }
-        let named =
-            claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
-        let is_named = |audience: &String| named.iter().any(|one| one == audience);
-        if !self.audiences.is_empty() && !self.audiences.iter().any(is_named) {
+        let audiences = audiences_of(claims);
+        if !self.audiences.is_empty() && !self.audiences.iter().any(|own| audiences.contains(own)) {
             return Err(Token("is not for sasl.oauthbearer.expected.audience"));
         }
         let is_unverified =
@@ -154,12 +153,20 @@ impl ClaimRules {
                 Ok(TokenHolder {
                     user: user.to_owned(),
                     groups: groups.unwrap_or_default(),
+                    audiences,
                     session_end_ms,
                 })
             }
             _ => Err(Token("names no user; check sasl.oauthbearer.sub.claim.name")),
         }
     }
+}
+
+/// The claim `aud`, which may be one text or a list.
+pub fn audiences_of(claims: &Value) -> Vec<String> {
+    let named =
+        claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+    named.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 /// A token without a signature, for development.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::{ClaimRules, IssuerKeys, TokenHolder, WebToken, encode64, groups};
+use super::{ClaimRules, IssuerKeys, TokenHolder, WebToken, audiences_of, encode64, groups};
 use crate::LoginRefusal::{self, Token};
 
 /// The document at `/.well-known/openid-configuration`.
@@ -92,12 +92,12 @@ impl<'a> IdToken<'a> {
         if rules.issuer.as_ref().is_none_or(|issuer| claims["iss"] != *issuer) {
             return Err(Token("is from another issuer"));
         }
-        let is_client = |named: &Value| rules.audiences.iter().any(|client_id| named == client_id);
-        let audiences =
-            claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
-        if !audiences.iter().any(is_client)
-            || !(claims["azp"].is_null() || is_client(&claims["azp"]))
-        {
+        let audiences = audiences_of(&claims);
+        let is_for = |client_id: &String| {
+            audiences.contains(client_id)
+                && (claims["azp"].is_null() || claims["azp"] == *client_id)
+        };
+        if !rules.audiences.iter().any(is_for) {
             return Err(Token("is for another client"));
         }
         if claims["nonce"] != nonce {

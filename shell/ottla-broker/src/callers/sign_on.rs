@@ -3,35 +3,18 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ottla_client::TokenLogin;
 use ottla_env::Env;
-use ottla_sasl::oauth::WebToken;
+use ottla_sasl::LoginRefusal;
 
 use super::{CallerGateway, HttpCaller};
 use crate::security::audit::AuditEvent;
-use crate::security::{issuer, node_users};
+use crate::security::node_users;
 
 impl<E: Env> CallerGateway<E> {
     /// # Errors
     /// If a node logs in with this name, or may do so.
-    pub async fn check_name_of_person(&self, user: &str) -> Result<(), String> {
-        let node = self.node();
-        let config = self.config();
-        let keyring = node.config.keyring();
-        node_users::check(&config, keyring, Some(&self.image()), user)
-            .map_err(|refusal| refusal.to_string())?;
-        for (listener, own) in keyring.own_logins() {
-            let Some(TokenLogin::Bearer(login)) = own.token else { continue };
-            let token = login
-                .token(&node.env)
-                .await
-                .map_err(|error| format!("this node cannot get a token of its own: {error}"))?;
-            let claim = issuer::claim_rules(&config.layers, &listener.name)?.user_claim;
-            if WebToken::parse(&token).is_ok_and(|token| token.unchecked_claims()[claim] == user) {
-                return Err(node_users::NAMES_NODE.to_string());
-            }
-        }
-        Ok(())
+    pub fn check_name_of_person(&self, user: &str) -> Result<(), LoginRefusal> {
+        node_users::check(&self.config(), self.node().config.keyring(), Some(&self.image()), user)
     }
 
     /// The groups that an ACL or `super.users` names.

@@ -2,17 +2,18 @@
 //! files and settings apply to new connections. Open connections keep the keys of their handshake.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_client::{ClientOptions, ClientSecurity, Connection, Error, LoginMechanism};
+use ottla_client::{ClientOptions, ClientSecurity, Connection, Error, LoginMechanism, TokenLogin};
 use ottla_config::secured::{self, PeerListener};
 use ottla_config::{BrokerConfig, Layers, NodeListener, SecurityProtocol};
 use ottla_env::{Env, MonoTime};
-use ottla_sasl::oauth::OAUTHBEARER;
+use ottla_sasl::oauth::{OAUTHBEARER, WebToken};
 use ottla_sasl::scram::{ScramKeys, ScramMechanism};
 use ottla_tls::{ServerTls, TlsSettings};
 use parking_lot::Mutex;
+use serde_json::Value;
 
 use super::issuer::TokenIssuer;
 use super::sources::{self, PeerSource};
@@ -35,6 +36,8 @@ pub(crate) struct Keyring {
     keys: Mutex<Arc<NodeKeys>>,
     /// The OAuth issuer of each listener with SASL. An error matters only while the listener offers OAUTHBEARER.
     issuers: BTreeMap<String, Result<TokenIssuer, String>>,
+    /// The claims of the tokens with which this node logs in to others, by [`PeerRole`], once it has got them.
+    own_claims: [OnceLock<Value>; 2],
     pub(super) token_keys: TokenKeys,
     /// Held during a refresh, so that older settings never replace newer ones.
     refreshing: tokio::sync::Mutex<()>,
@@ -54,6 +57,13 @@ struct NodeKeys {
     listeners: BTreeMap<String, (TlsSettings, Arc<ServerTls>)>,
     peers: [Result<(PeerSource, ClientSecurity), String>; 2],
     users: [Option<OwnUser>; 2],
+}
+
+/// How this node logs in at one listener of other nodes.
+pub(super) struct OwnLogin<'a> {
+    pub(super) listener: &'a PeerListener,
+    pub(super) security: ClientSecurity,
+    pub(super) claims: &'a OnceLock<Value>,
 }
 
 /// This node's own SCRAM user.
@@ -95,6 +105,7 @@ impl Keyring {
             needs_peer: [config.has_peers() && config.is_broker(), config.has_peers()],
             keys: Mutex::new(Arc::new(keys)),
             issuers: issuers.collect(),
+            own_claims: Default::default(),
             token_keys: TokenKeys::default(),
             refreshing: tokio::sync::Mutex::new(()),
             warned: Mutex::default(),
@@ -146,6 +157,21 @@ impl Keyring {
                 && let Some(fault) = issuer.refresh(env).await
             {
                 self.warn(env, format!("listener {name} {fault}"));
+            }
+        }
+    }
+
+    /// Gets the claims of this node's own tokens, if people log in and they are not known yet. May wait for the network.
+    pub(crate) async fn learn_own_claims<E: Env>(&self, env: &E) {
+        if !self.issuers.values().flatten().any(TokenIssuer::is_for_people) {
+            return;
+        }
+        for own in self.own_logins() {
+            if let (Some(TokenLogin::Bearer(login)), None) = (&own.security.token, own.claims.get())
+                && let Ok(token) = login.token(env).await
+                && let Ok(token) = WebToken::parse(&token)
+            {
+                own.claims.get_or_init(|| token.unchecked_claims());
             }
         }
     }
@@ -223,11 +249,13 @@ impl Keyring {
     }
 
     /// The credentials with which this node logs in to brokers and to controllers.
-    pub(crate) fn own_logins(&self) -> Vec<(&PeerListener, ClientSecurity)> {
+    pub(super) fn own_logins(&self) -> Vec<OwnLogin<'_>> {
         let keys = self.keys.lock();
-        let peers = self.peers.iter().zip(&keys.peers);
+        let peers = self.peers.iter().zip(&self.own_claims).zip(&keys.peers);
         peers
-            .filter_map(|(listener, peer)| Some((listener, peer.as_ref().ok()?.1.clone())))
+            .filter_map(|((listener, claims), peer)| {
+                Some(OwnLogin { listener, security: peer.as_ref().ok()?.1.clone(), claims })
+            })
             .collect()
     }
 

@@ -7,43 +7,59 @@ use ottla_client::LoginMechanism;
 use ottla_config::{BrokerConfig, SecurityProtocol, secured};
 use ottla_metadata::image::MetadataImage;
 use ottla_sasl::LoginRefusal;
+use ottla_sasl::oauth::{TokenHolder, audiences_of};
 use ottla_sasl::scram::ScramMechanism;
 
-use super::keyring::Keyring;
-use super::users;
+use super::keyring::{Keyring, OwnLogin};
+use super::{issuer, users};
 
-pub(crate) const NAMES_NODE: LoginRefusal =
+const NAMES_NODE: LoginRefusal =
     LoginRefusal::Token("has the name of a node's own user; a person needs another name");
 const MAY_NAME_NODE: LoginRefusal = LoginRefusal::Token(
-    "has the name of a super user whose password or certificate a node may use; a person needs another name, or rights from a group",
+    "has the name of a super user that may be a node; a person needs another name, or rights from a group",
 );
 
-/// Checks the name of a token's user against the nodes that log in with a password or a certificate.
+/// Whether a token that arrives at `listener` may be a node's, so that its name must not be checked.
+///
+/// Only the audience tells the token of a person from that of a node. In doubt the token passes, because a refusal would stop the replication.
+pub(crate) fn may_be_token_of_node(
+    keyring: &Keyring,
+    listener: &str,
+    holder: &TokenHolder,
+) -> bool {
+    keyring.own_logins().iter().filter(|own| own.security.token.is_some()).any(|own| {
+        let is_for_nodes = own.listener.name == listener;
+        let Some(claims) = own.claims.get() else { return is_for_nodes };
+        let audiences = audiences_of(claims);
+        // If the audience is the node's client, each node may have another.
+        let is_own_client = |audience: &String| {
+            ["azp", "client_id", "sub"].iter().any(|name| claims[name] == *audience)
+        };
+        audiences.iter().any(|own| holder.audiences.contains(own))
+            || is_for_nodes && audiences.iter().all(is_own_client)
+    })
+}
+
+/// Checks the name of a person.
 pub(crate) fn check(
     config: &BrokerConfig,
     keyring: &Keyring,
     image: Option<&MetadataImage>,
     user: &str,
 ) -> Result<(), LoginRefusal> {
-    let peers = keyring.own_logins();
-    if user == "ANONYMOUS"
-        || peers.iter().any(|(_, own)| own.login.as_ref().is_some_and(|login| login.user == user))
-    {
+    let logins = keyring.own_logins();
+    if user == "ANONYMOUS" || logins.iter().any(|own| user_of(config, own) == Some(user)) {
         return Err(NAMES_NODE);
     }
-    if !config.has_peers()
-        || !config.super_users().any(|principal| principal.strip_prefix("User:") == Some(user))
-    {
+    if !config.super_users().any(|principal| principal.strip_prefix("User:") == Some(user)) {
         return Ok(());
     }
+    let has_peers = config.has_peers() || image.is_none_or(|image| image.brokers.len() > 1);
     let has_scram_keys = |mechanism| {
         image.is_none_or(|image| users::scram_credential(image, mechanism, user).is_some())
     };
-    let may_be_node =
-        peers.iter().any(|(listener, own)| match own.login.as_ref().map(|login| login.mechanism) {
-            Some(LoginMechanism::Plain) => users::plain_users(config, &listener.name)
-                .is_ok_and(|all| all.password(user).is_some()),
-            Some(_) => ScramMechanism::ALL.into_iter().any(has_scram_keys),
+    let may_be_node = logins.iter().any(|OwnLogin { listener, security, .. }| {
+        match security.login.as_ref().map(|login| login.mechanism) {
             None if listener.protocol == SecurityProtocol::Ssl => {
                 let rules = secured::tls_text(
                     &config.layers,
@@ -53,7 +69,72 @@ pub(crate) fn check(
                 );
                 user.contains('=') || rules.is_some_and(|rules| rules.contains("RULE:"))
             }
-            None => false,
-        });
+            _ if !has_peers => false,
+            Some(LoginMechanism::Plain) => users::plain_users(config, &listener.name)
+                .is_ok_and(|all| all.password(user).is_some()),
+            Some(_) => ScramMechanism::ALL.into_iter().any(has_scram_keys),
+            None => security.token.is_some(),
+        }
+    });
     if may_be_node { Err(MAY_NAME_NODE) } else { Ok(()) }
+}
+
+fn user_of<'a>(config: &BrokerConfig, own: &'a OwnLogin<'_>) -> Option<&'a str> {
+    match &own.security.login {
+        Some(login) => Some(&login.user),
+        None => own.claims.get()?
+            [issuer::claim_rules(&config.layers, &own.listener.name).ok()?.user_claim]
+            .as_str(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_config::{Layers, Setting};
+    use ottla_env::os::OsEnv;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_token_with_the_audience_of_the_nodes_may_have_their_names() {
+        let settings = [
+            ("process.roles", "broker"),
+            ("node.id", "1"),
+            ("controller.quorum.voters", "9@127.0.0.1:1"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", "NODES://127.0.0.1:0"),
+            ("listener.security.protocol.map", "NODES:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
+            ("inter.broker.listener.name", "NODES"),
+            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+            ("sasl.mechanism.inter.broker.protocol", "OAUTHBEARER"),
+            (
+                "sasl.jaas.config",
+                "a.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=one unsecuredLoginStringClaim_aud=kafka;",
+            ),
+            ("ottla.oauthbearer.allow.unsecured", "true"),
+            ("ottla.oauthbearer.groups.claim.name", "groups"),
+            ("super.users", "User:one;User:two"),
+        ];
+        let config = BrokerConfig::build(Layers::new(
+            settings.map(|(key, value)| Setting::flag(key, value)),
+        ))
+        .unwrap();
+        let env = OsEnv::new().unwrap();
+        let keyring = Keyring::open(&env, &config).unwrap();
+        keyring.learn_own_claims(&env).await;
+        let is_exempt = |audience: &str| {
+            let holder = TokenHolder {
+                user: "two".into(),
+                groups: Default::default(),
+                audiences: vec![audience.into()],
+                session_end_ms: 0,
+            };
+            may_be_token_of_node(&keyring, "NODES", &holder)
+        };
+        assert_eq!(["kafka", "cli"].map(is_exempt), [true, false]);
+        assert_eq!(
+            ["one", "two", "ann"].map(|user| check(&config, &keyring, None, user)),
+            [Err(NAMES_NODE), Err(MAY_NAME_NODE), Ok(())]
+        );
+    }
 }

@@ -172,22 +172,27 @@ impl StoredLogin {
         if let Some(token) = login.token_without_refresh(env.wall_ms()) {
             return Ok(token);
         }
+        // The refresh counts as failed until it has succeeded, because the command may end before the provider answers.
+        login.failed_ms = env.wall_ms();
         let refresh_token =
             login.refresh_token.as_deref().ok_or_else(|| "the login has ended".to_owned())?;
-        let fields = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
-        let asking = async {
-            login
-                .client
-                .post(&env, &login.client.discover(&env).await?, "token_endpoint", &fields)
-                .await
-        };
-        let outcome =
-            asking.await.and_then(|tokens| Ok(login.take_tokens(&tokens, env.wall_ms())?));
-        if outcome.is_err() {
-            login.failed_ms = env.wall_ms();
-        }
         login.write(&path)?;
-        outcome.map(|()| login.id_token.unwrap_or_default())
+        let provider = login.client.discover(&env).await?;
+        let fields = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
+        let tokens = login.client.post(&env, &provider, "token_endpoint", &fields).await?;
+        login.take_tokens(&tokens, env.wall_ms())?;
+        login.write(&path)?;
+        Ok(login.id_token.unwrap_or_default())
+    }
+
+    /// Makes the next connection refresh a token that came before this time. `None` if the file is in use or cannot be changed.
+    pub(crate) fn expire(path: &Path, before_ms: i64) -> Option<()> {
+        let _lock = OsDisk.lock(&path.with_extension("lock")).ok()?;
+        let login = StoredLogin::read(path).ok()??;
+        if login.received_ms < before_ms && login.refresh_token.is_some() {
+            StoredLogin { received_ms: 0, ..login }.write(path).ok()?;
+        }
+        Some(())
     }
 
     /// After a failed refresh, a valid token serves for a while without another. Otherwise each connection would wait for a provider that hangs.

@@ -96,6 +96,12 @@ pub(super) async fn add(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
     let denies = form.text("effect") == "deny";
     let is_cluster = resource_type == AclResourceType::Cluster;
     let prefix = if form.is_checked("members") { GROUP_PREFIX } else { "User:" };
+    if user.starts_with(GROUP_PREFIX) && prefix != GROUP_PREFIX {
+        return Err(HttpError::new(
+            422,
+            format!("tick \"It is a group of people\", or write User:{user}"),
+        ));
+    }
     let first = AclBinding {
         resource_type,
         name: Str::copy_from(if is_cluster { CLUSTER_NAME } else { form.required("resource")? }),

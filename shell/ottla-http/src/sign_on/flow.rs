@@ -98,7 +98,6 @@ impl SignOn {
         let holder = self.redeem(call, &state).await?;
         gateway
             .check_name_of_person(&holder.user)
-            .await
             .map_err(|reason| refusal(format!("user {:?}: {reason}", holder.user)))?;
         let caller = HttpCaller::member(&holder.user, &holder.groups.names, call.peer.address.ip());
         let named = gateway.named_groups();

@@ -23,9 +23,9 @@ mod strimzi;
 mod create_topics;
 mod files;
 
-mod cluster_state;
 mod change;
 mod data_loss;
+mod cluster_state;
 mod plan;
 mod lockout;
 mod schemas;
@@ -60,6 +60,9 @@ pub struct Apply {
     /// Print the cluster as such a file, without passwords.
     #[arg(long, conflicts_with_all = ["files", "dry_run", "prune", "allow_data_loss", "allow_lockout", "reset_passwords"])]
     export: bool,
+    /// With --export: leave the schemas out, and do not ask the registry.
+    #[arg(long, requires = "export", conflicts_with = "files")]
+    no_schemas: bool,
     /// Make changes that cost records or move keys, such as a shorter retention.
     #[arg(long)]
     allow_data_loss: bool,
@@ -91,7 +94,7 @@ pub fn run(flags: &Apply) -> Exit {
 }
 
 async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> CommandResult {
-    let state = ClusterState::read(admin, Some(declared)).await?;
+    let state = read_state(admin, declared, flags).await?;
     let options = PlanOptions { prune: &flags.prune, resets_passwords: flags.reset_passwords };
     let Plan { changes, mut errors, notes, .. } = Plan::new(declared, &state, &options);
     let mut registry = None;
@@ -171,6 +174,18 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
     Ok(Exit::Done)
 }
 
+async fn read_state(
+    admin: &Admin<OsEnv>,
+    declared: &Declaration,
+    flags: &Apply,
+) -> CommandResult<ClusterState> {
+    let mut state = ClusterState::read(admin, Some(declared)).await?;
+    if !flags.prune.is_empty() && !state.other_topics.is_empty() {
+        state.spare_dead_letters(admin).await?;
+    }
+    Ok(state)
+}
+
 /// With `allow.everyone.if.no.acl.found`, the first ACL on a resource closes it to the caller too.
 async fn warn_of_hidden(admin: &Admin<OsEnv>, declared: &Declaration) {
     let is_hidden = match ClusterState::read(admin, Some(declared)).await {
@@ -197,7 +212,7 @@ async fn confirm(
     let env = admin.client().env();
     let deadline = env.now() + flags.connection.time_limit();
     loop {
-        let state = ClusterState::read(admin, Some(declared)).await?;
+        let state = read_state(admin, declared, flags).await?;
         let plan = Plan::new(
             declared,
             &state,

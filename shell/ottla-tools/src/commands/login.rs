@@ -10,7 +10,7 @@ use ottla_env::{Disk as _, os};
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
 
 use super::Failure;
-use super::profiles::ProfileFile;
+use super::profiles::{ProfileFile, has_tokens};
 use crate::jaas_file::{self, JAAS};
 use crate::{output, outside};
 
@@ -22,7 +22,16 @@ pub(super) fn settings(path: &Path) -> Result<BTreeMap<String, String>, Failure>
     let Some(profile) = ProfileFile::of_login(path)? else { return properties(path) };
     let mut settings =
         profile.command_config.as_deref().map(properties).transpose()?.unwrap_or_default();
-    settings.insert(STORED_LOGIN.to_owned(), path.display().to_string());
+    // After a logout the profile's own login counts. Without one, the stored login says how to log in again.
+    let has_own_login = settings.contains_key(JAAS)
+        || settings.get("sasl.mechanism").is_some_and(|name| name.trim() != "OAUTHBEARER")
+        || settings.contains_key("sasl.oauthbearer.token.endpoint.url")
+        || settings
+            .get("security.protocol")
+            .is_some_and(|name| name.trim().eq_ignore_ascii_case("SSL"));
+    if has_tokens(path)? || !has_own_login {
+        settings.insert(STORED_LOGIN.to_owned(), path.display().to_string());
+    }
     Ok(settings)
 }
 

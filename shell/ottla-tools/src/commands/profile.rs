@@ -93,7 +93,7 @@ fn act(command: &ProfileCommand) -> CommandResult {
                     .transpose()?
                     .or(before.registry),
             };
-            if profiles::is_logged_in(name)? {
+            if profiles::has_tokens(&profiles::login_path(name))? {
                 output::eprint_line(
                     "note: the profile keeps its login from `ottla login`, until `ottla logout`",
                 );

@@ -94,10 +94,7 @@ impl ProfileFile {
             return Ok(ConnectionProfile::default());
         };
         let mut profile = self.named(name)?;
-        // After a logout the file still counts, so that a command says how to log in.
-        if is_logged_in(name)?
-            || profile.command_config.is_none() && OsDisk.try_exists(&login_path(name))?
-        {
+        if OsDisk.try_exists(&login_path(name))? {
             profile.command_config = Some(login_path(name));
         }
         Ok(profile)
@@ -137,8 +134,8 @@ pub(super) fn login_path(profile: &str) -> PathBuf {
         .join(format!("{}.json", url_encoded(profile)))
 }
 
-pub(super) fn is_logged_in(profile: &str) -> CommandResult<bool> {
-    Ok(StoredLogin::read(&login_path(profile))
+pub(super) fn has_tokens(login: &Path) -> CommandResult<bool> {
+    Ok(StoredLogin::read(login)
         .map_err(Failure::Input)?
         .is_some_and(|login| login.id_token.is_some()))
 }

@@ -80,3 +80,12 @@ fn nothing_changes_unless_the_whole_file_is_valid_and_harmless() {
         "{shown}"
     );
 }
+
+#[test]
+fn a_new_queue_needs_no_flag_and_its_dead_letters_are_not_pruned() {
+    let session = session();
+    let text = "topics: {dlq.a: {}}\nqueues: {q: {config: {ottla.share.ttl.ms: 1h, errors.deadletterqueue.topic.name: dlq.a}}}";
+    let (code, shown) = apply(&session, text, "");
+    assert!(code == 0 && shown.contains("k.yaml:2: the queue stalls unless"), "{shown}");
+    assert_eq!(apply(&session, "topics: {}", "--prune dlq"), (0, "nothing to change\n".to_owned()));
+}

@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client::admin::{AclBinding, AclFilter, QuotaHolder, UserListing};
 use ottla_client::client::Target;
 use ottla_client::copying::description::{DescribedSettings, GROUPS, TopicDescription, describe};
+use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
 use ottla_client::{Admin, Error};
 use ottla_env::os::OsEnv;
 use ottla_protocol::messages::ListConfigResourcesRequest;
 use ottla_protocol::{ErrorCode, Str};
 
+use super::data_loss::TTL_KEY;
 use super::declaration::Declaration;
 use crate::commands::CommandResult;
+use crate::exit::Exit;
 
 #[derive(Default)]
 pub(super) struct ClusterState {
@@ -19,6 +22,8 @@ pub(super) struct ClusterState {
     /// The topics that the files lack, without those of the cluster itself.
     pub(super) other_topics: Vec<Str>,
     pub(super) groups: BTreeMap<Str, DescribedSettings>,
+    /// The declared queues with a time to live that are known not to exist yet.
+    pub(super) new_queues: BTreeSet<Str>,
     /// `None` if the cluster has no authorizer.
     pub(super) acls: Option<BTreeSet<AclBinding>>,
     pub(super) quotas: BTreeMap<QuotaHolder, BTreeMap<Str, f64>>,
@@ -58,6 +63,13 @@ impl ClusterState {
         {
             state.groups.insert(name.clone(), settings?);
         }
+        for (name, (settings, _)) in declared.iter().flat_map(|files| &files.queues) {
+            let gets_ttl = settings.contains_key(TTL_KEY)
+                && state.groups.get(name).is_some_and(|found| !found.own.contains(TTL_KEY));
+            if gets_ttl && is_new_queue(admin, name).await? {
+                state.new_queues.insert(name.clone());
+            }
+        }
         if declared.is_none_or(|files| files.acls.is_some()) {
             state.acls = match admin.list_acls(&AclFilter::default()).await {
                 Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => None,
@@ -82,6 +94,45 @@ impl ClusterState {
         }
         Ok(state)
     }
+
+    /// Keeps `--prune` from the dead-letter topics that only the cluster's settings name, as far as the caller may see those.
+    pub(super) async fn spare_dead_letters(&mut self, admin: &Admin<OsEnv>) -> CommandResult<()> {
+        let groups = match configured_groups(admin).await {
+            Err(failure)
+                if failure.exit() == Exit::Denied || failure.is(ErrorCode::UnsupportedVersion) =>
+            {
+                Vec::new()
+            }
+            groups => groups?,
+        };
+        let described = describe(admin.client(), GROUPS, &groups, None).await?;
+        let used = BTreeSet::from_iter(
+            described
+                .iter()
+                .flatten()
+                .chain(self.groups.values())
+                .filter_map(|settings| Some(settings.values.get(DEAD_LETTER_TOPIC)?.as_str())),
+        );
+        self.other_topics.retain(|name| !used.contains(name.as_str()));
+        Ok(())
+    }
+}
+
+/// A question about a group would create the topic of the offsets, perhaps before all brokers have come.
+async fn is_new_queue(admin: &Admin<OsEnv>, name: &Str) -> CommandResult<bool> {
+    let offsets = Str::from_static("__consumer_offsets");
+    let cluster = admin.client().metadata(Some(std::slice::from_ref(&offsets))).await?;
+    if cluster
+        .topics
+        .get(&offsets)
+        .is_none_or(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code())
+    {
+        return Ok(true);
+    }
+    Ok(admin
+        .describe_share_group(name)
+        .await
+        .is_err_and(|error| error.code() == Some(ErrorCode::GroupIdNotFound)))
 }
 
 pub(super) fn is_internal(topic: &str) -> bool {

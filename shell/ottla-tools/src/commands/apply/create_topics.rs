@@ -9,6 +9,7 @@ pub(super) const VARIABLE: &str = "KAFKA_CREATE_TOPICS";
 
 /// Adds the topics that no file declares, and returns the errors. As in a shell, each character of `separators` separates entries.
 pub(super) fn read(text: &str, separators: &str, declared: &mut Declaration) -> Vec<String> {
+    let separators = separators.replace("\\n", "\n");
     // In the list form of a compose file, the quotes become part of the value.
     let entries = text
         .trim()

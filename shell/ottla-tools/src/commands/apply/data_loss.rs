@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use ottla_client::copying::description::{DescribedSettings, POLICY, TIERED};
+use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
 
 use super::change::SettingChange;
 
-const TTL_KEY: &str = "ottla.share.ttl.ms";
+pub(super) const TTL_KEY: &str = "ottla.share.ttl.ms";
 
 /// `after` has the settings of the topic or queue with all changes.
 pub(super) fn cost(change: &SettingChange, after: &DescribedSettings) -> Option<String> {
@@ -42,6 +43,7 @@ pub(super) fn cost(change: &SettingChange, after: &DescribedSettings) -> Option<
         "min.compaction.lag.ms" if is_lower && after.has_policy("compact") => {
             "deletes replaced values sooner"
         }
+        DEAD_LETTER_TOPIC if new.trim().is_empty() => "drops the jobs that fail",
         TIERED if !after.is_tiered() => "deletes the records in the tier",
         TTL_KEY if limit(new) > 0 && (is_lower || limit(old) == 0) && limit(new) < u64::MAX => {
             "gives up the jobs that are older"

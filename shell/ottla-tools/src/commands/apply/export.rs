@@ -23,7 +23,9 @@ pub(super) async fn print(admin: &Admin<OsEnv>, flags: &Apply) -> CommandResult 
     let mut text = of_state(&ClusterState::read(admin, None).await?);
     let registry =
         RegistryClient::new(admin.client().env().clone(), &flags.registry, &flags.connection)?;
-    if let Some(registry) = registry.located_if_used(Some(admin.client())).await? {
+    if !flags.no_schemas
+        && let Some(registry) = registry.located_if_used(Some(admin.client())).await?
+    {
         let mut subjects = Vec::new();
         for name in registry.get::<Vec<String>>("/subjects?subjectPrefix=:*:").await? {
             subjects.push(subject(&registry, &name).await?);

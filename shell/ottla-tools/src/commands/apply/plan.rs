@@ -67,6 +67,12 @@ impl Plan {
                 state.groups.get(name).unwrap_or(&DescribedSettings::default()),
                 location,
             );
+            if state.new_queues.contains(name)
+                && let Some(step) = plan.changes.last_mut()
+            {
+                step.cost = None;
+            }
+            plan.notes.extend(check_dead_letters(settings, declared, state));
         }
         plan.compare_quotas(declared, state, options);
         plan.compare_users(declared, state, options);
@@ -298,6 +304,28 @@ impl Plan {
             self.add(Change::DeleteAcl(acl.clone()), None);
         }
     }
+}
+
+/// A cluster accepts any name for the dead-letter topic of a queue, and the queue stalls when it first needs one that is not ready.
+fn check_dead_letters(
+    queue: &DeclaredSettings,
+    declared: &Declaration,
+    state: &ClusterState,
+) -> Option<String> {
+    const KEY: &str = "errors.deadletterqueue.group.enable";
+    let (name, location) = queue.get(DEAD_LETTER_TOPIC).filter(|(name, _)| !name.is_empty())?;
+    let name = Str::from(name);
+    let in_file = declared
+        .topics
+        .as_ref()
+        .and_then(|topics| Some(&topics.get(&name)?.0.settings.get(KEY)?.0));
+    let value = in_file.or_else(|| state.topics.get(&name)?.settings.values.get(KEY));
+    let is_ready = value.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    (!is_ready).then(|| {
+        location.error(format_args!(
+            "the queue stalls unless the topic {name} exists with {KEY}: true; declare it so"
+        ))
+    })
 }
 
 /// Kafka's protocol cannot validate an ACL without creating it.

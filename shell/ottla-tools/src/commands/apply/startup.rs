@@ -54,6 +54,8 @@ pub struct StartupSources {
 pub struct ApplyOutcome {
     /// The lines of the changes that were made.
     pub made: Vec<String>,
+    /// The remarks of the first plan.
+    pub notes: Vec<String>,
     pub differences: Vec<String>,
     /// The topics that need more brokers.
     pub waiting_topics: Vec<NewTopic>,
@@ -138,7 +140,7 @@ impl StartupApply {
             return Ok(());
         }
         let state = ClusterState::read(admin, Some(&declared)).await?;
-        let steps = self.harmless_steps(&mut declared, &state, &mut outcome.differences);
+        let steps = self.harmless_steps(&mut declared, &state, outcome);
         let execution = Execution { admin, mode: ExecutionMode::CarryOut };
         let (others, acls) = steps.split_at(steps.partition_point(|step| !step.change.is_acl()));
         for batch in batches(others) {
@@ -204,13 +206,14 @@ impl StartupApply {
         .await
     }
 
-    /// Plans the steps that this node may take, and adds the others to `differences`.
+    /// Plans the steps that this node may take, and adds the others to the differences.
     fn harmless_steps(
         &mut self,
         declared: &mut Declaration,
         state: &ClusterState,
-        differences: &mut Vec<String>,
+        outcome: &mut ApplyOutcome,
     ) -> Vec<PlanStep> {
+        let differences = &mut outcome.differences;
         for (name, (topic, _)) in declared.topics.iter_mut().flatten() {
             topic.is_only_created &= !self.rejected_topics.contains(name);
         }
@@ -224,6 +227,9 @@ impl StartupApply {
                 break plan;
             }
         };
+        if self.pending.is_none() {
+            outcome.notes = plan.notes;
+        }
         differences.append(&mut plan.errors);
         let is_pending = |step: &PlanStep| {
             self.pending.as_ref().is_none_or(|pending| pending.contains(&identity(step)))
