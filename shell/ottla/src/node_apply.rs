@@ -33,6 +33,8 @@ impl NodeApply {
             create_topics: variable("KAFKA_CREATE_TOPICS").unwrap_or_default(),
             separators: variable("KAFKA_CREATE_TOPICS_SEPARATOR"),
             brokers: expected_brokers(config).unwrap_or(1),
+            has_open_peers: config.security.allow_everyone_if_no_acl_found
+                && (config.has_peers() || expected_brokers(config) > Some(1)),
         };
         if !config.is_broker() || sources.files.is_empty() && sources.create_topics.is_empty() {
             return Ok(None);

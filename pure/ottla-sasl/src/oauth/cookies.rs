@@ -135,8 +135,7 @@ mod tests {
         let holder = TokenHolder {
             user: "ann".into(),
             groups: ClaimedGroups { names, are_omitted: false },
-            audiences: Vec::new(),
-            session_end_ms: 1,
+            ..TokenHolder::default()
         };
         let content = SignOnSession::content_for(&holder, |name| name.ends_with("299")).unwrap();
         assert!(content.to_string().len() < SESSION_BYTES_MAX + 10);

@@ -40,11 +40,15 @@ pub struct ClaimRules {
 }
 
 /// The user of an accepted token.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TokenHolder {
     pub user: String,
     pub groups: ClaimedGroups,
     pub audiences: Vec<String>,
+    /// The client that has asked for the token, if the token names it.
+    pub client_id: Option<String>,
+    /// The token has the time or the session of a person's login.
+    pub has_login_claims: bool,
     /// When the session must end, in milliseconds since 1970. Always later than the time of the check.
     pub session_end_ms: i64,
 }
@@ -154,6 +158,13 @@ impl ClaimRules {
                     user: user.to_owned(),
                     groups: groups.unwrap_or_default(),
                     audiences,
+                    client_id: claims["azp"]
+                        .as_str()
+                        .or(claims["client_id"].as_str())
+                        .map(str::to_owned),
+                    has_login_claims: ["auth_time", "sid"]
+                        .iter()
+                        .any(|name| !claims[name].is_null()),
                     session_end_ms,
                 })
             }

@@ -4,6 +4,7 @@
 //! the users of other nodes only as super users that could log in at a listener for nodes, so those are refused too.
 
 use ottla_client::LoginMechanism;
+use ottla_config::secured::PeerListener;
 use ottla_config::{BrokerConfig, SecurityProtocol, secured};
 use ottla_metadata::image::MetadataImage;
 use ottla_sasl::LoginRefusal;
@@ -21,22 +22,39 @@ const MAY_NAME_NODE: LoginRefusal = LoginRefusal::Token(
 
 /// Whether a token that arrives at `listener` may be a node's, so that its name must not be checked.
 ///
-/// Only the audience tells the token of a person from that of a node. In doubt the token passes, because a refusal would stop the replication.
+/// The ID token of a person is for its own client, while the token of an application is for the brokers. In doubt a token passes at a
+/// listener for nodes, because a refusal would stop the replication.
 pub(crate) fn may_be_token_of_node(
+    config: &BrokerConfig,
     keyring: &Keyring,
     listener: &str,
     holder: &TokenHolder,
 ) -> bool {
+    let is_for_its_client =
+        holder.client_id.as_ref().map(|client| holder.audiences.contains(client));
+    let is_for_nodes =
+        [PeerListener::of_brokers(&config.layers), PeerListener::of_controllers(&config.layers)]
+            .iter()
+            .any(|peer| peer.name == listener);
+    if is_for_nodes && is_for_its_client == Some(false) && !holder.has_login_claims {
+        return true;
+    }
     keyring.own_logins().iter().filter(|own| own.security.token.is_some()).any(|own| {
-        let is_for_nodes = own.listener.name == listener;
         let Some(claims) = own.claims.get() else { return is_for_nodes };
         let audiences = audiences_of(claims);
-        // If the audience is the node's client, each node may have another.
         let is_own_client = |audience: &String| {
             ["azp", "client_id", "sub"].iter().any(|name| claims[name] == *audience)
         };
-        audiences.iter().any(|own| holder.audiences.contains(own))
-            || is_for_nodes && audiences.iter().all(is_own_client)
+        if audiences == holder.audiences
+            || audiences.iter().any(|own| holder.audiences.contains(own))
+        {
+            return is_for_its_client != Some(true) || audiences.iter().any(is_own_client);
+        }
+        // If the audience is the node's client, another node may have another.
+        is_for_nodes
+            && audiences.iter().any(is_own_client)
+            && user_of(config, own) != Some(&holder.user)
+            && !holder.has_login_claims
     })
 }
 
@@ -122,16 +140,27 @@ mod tests {
         let env = OsEnv::new().unwrap();
         let keyring = Keyring::open(&env, &config).unwrap();
         keyring.learn_own_claims(&env).await;
-        let is_exempt = |audience: &str| {
+        for (listener, audiences, client_id, has_login_claims, is_exempt) in [
+            ("NODES", "kafka", None, false, true),
+            ("NODES", "api://two", Some("two"), false, true),
+            ("CLIENTS", "api://two", Some("two"), false, false),
+            ("NODES", "account", Some("cli"), true, false),
+            ("NODES", "cli", None, false, false),
+            ("NODES", "cli kafka", Some("cli"), false, false),
+        ] {
+            let audiences = audiences.split(' ').map(str::to_owned).collect();
             let holder = TokenHolder {
-                user: "two".into(),
-                groups: Default::default(),
-                audiences: vec![audience.into()],
-                session_end_ms: 0,
+                audiences,
+                client_id: client_id.map(str::to_owned),
+                has_login_claims,
+                ..TokenHolder::default()
             };
-            may_be_token_of_node(&keyring, "NODES", &holder)
-        };
-        assert_eq!(["kafka", "cli"].map(is_exempt), [true, false]);
+            assert_eq!(
+                may_be_token_of_node(&config, &keyring, listener, &holder),
+                is_exempt,
+                "{listener}: {holder:?}"
+            );
+        }
         assert_eq!(
             ["one", "two", "ann"].map(|user| check(&config, &keyring, None, user)),
             [Err(NAMES_NODE), Err(MAY_NAME_NODE), Ok(())]

@@ -59,7 +59,7 @@ impl<E: Env> LoginRealm<'_, E> {
             issuer.ok_or(LoginRefusal::Token("cannot be checked: the listener has no issuer"))?;
         let holder = issuer.check(self.env, token).await?;
         if issuer.is_for_people()
-            && !node_users::may_be_token_of_node(self.keyring, listener, &holder)
+            && !node_users::may_be_token_of_node(self.config, self.keyring, listener, &holder)
         {
             node_users::check(self.config, self.keyring, self.image, &holder.user)?;
         }

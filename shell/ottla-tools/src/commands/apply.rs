@@ -66,7 +66,7 @@ pub struct Apply {
     /// Make changes that cost records or move keys, such as a shorter retention.
     #[arg(long)]
     allow_data_loss: bool,
-    /// Change ACLs even if you may then no longer change them.
+    /// Change ACLs even if that may lock out you or the nodes.
     #[arg(long)]
     allow_lockout: bool,
     /// Delete the topics, ACLs, quotas and users that begin with this prefix and that the files lack, if they have that section.
@@ -180,9 +180,7 @@ async fn read_state(
     flags: &Apply,
 ) -> CommandResult<ClusterState> {
     let mut state = ClusterState::read(admin, Some(declared)).await?;
-    if !flags.prune.is_empty() && !state.other_topics.is_empty() {
-        state.spare_dead_letters(admin).await?;
-    }
+    state.spare_dead_letters(admin, &flags.prune).await?;
     Ok(state)
 }
 

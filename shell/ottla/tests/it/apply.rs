@@ -87,5 +87,18 @@ fn a_new_queue_needs_no_flag_and_its_dead_letters_are_not_pruned() {
     let text = "topics: {dlq.a: {}}\nqueues: {q: {config: {ottla.share.ttl.ms: 1h, errors.deadletterqueue.topic.name: dlq.a}}}";
     let (code, shown) = apply(&session, text, "");
     assert!(code == 0 && shown.contains("k.yaml:2: the queue stalls unless"), "{shown}");
-    assert_eq!(apply(&session, "topics: {}", "--prune dlq"), (0, "nothing to change\n".to_owned()));
+    assert_eq!(
+        apply(
+            &session,
+            "topics: {dlq.a: {config: {errors.deadletterqueue.group.enable: true}}}",
+            ""
+        )
+        .0,
+        0
+    );
+    let (code, shown) = apply(&session, "topics: {}", "--prune dlq");
+    assert!(
+        code == 0 && shown.starts_with("nothing to change\nnote: dlq.a takes dead letters"),
+        "{shown}"
+    );
 }

@@ -4,25 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{AclBinding, AclFilter, QuotaHolder, UserListing};
 use ottla_client::client::Target;
-use ottla_client::copying::description::{DescribedSettings, GROUPS, TopicDescription, describe};
-use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
+use ottla_client::copying::description::{
+    DescribedSettings, GROUPS, TOPICS, TopicDescription, describe,
+};
 use ottla_client::{Admin, Error};
 use ottla_env::os::OsEnv;
 use ottla_protocol::messages::ListConfigResourcesRequest;
 use ottla_protocol::{ErrorCode, Str};
 
-use super::data_loss::TTL_KEY;
+use super::data_loss::{TTL_KEY, is_same};
 use super::declaration::Declaration;
 use crate::commands::CommandResult;
-use crate::exit::Exit;
 
 #[derive(Default)]
 pub(super) struct ClusterState {
     pub(super) topics: BTreeMap<Str, TopicDescription>,
     /// The topics that the files lack, without those of the cluster itself.
     pub(super) other_topics: Vec<Str>,
+    /// Those of `other_topics` that `--prune` must leave.
+    pub(super) spared_topics: BTreeSet<Str>,
     pub(super) groups: BTreeMap<Str, DescribedSettings>,
-    /// The declared queues with a time to live that are known not to exist yet.
+    /// The declared queues that get a time to live, and are known not to exist yet.
     pub(super) new_queues: BTreeSet<Str>,
     /// `None` if the cluster has no authorizer.
     pub(super) acls: Option<BTreeSet<AclBinding>>,
@@ -64,8 +66,10 @@ impl ClusterState {
             state.groups.insert(name.clone(), settings?);
         }
         for (name, (settings, _)) in declared.iter().flat_map(|files| &files.queues) {
-            let gets_ttl = settings.contains_key(TTL_KEY)
-                && state.groups.get(name).is_some_and(|found| !found.own.contains(TTL_KEY));
+            let old = state.groups.get(name).and_then(|found| found.values.get(TTL_KEY));
+            let gets_ttl = settings
+                .get(TTL_KEY)
+                .is_some_and(|(new, _)| old.is_none_or(|old| !is_same(old, new)));
             if gets_ttl && is_new_queue(admin, name).await? {
                 state.new_queues.insert(name.clone());
             }
@@ -95,28 +99,34 @@ impl ClusterState {
         Ok(state)
     }
 
-    /// Keeps `--prune` from the dead-letter topics that only the cluster's settings name, as far as the caller may see those.
-    pub(super) async fn spare_dead_letters(&mut self, admin: &Admin<OsEnv>) -> CommandResult<()> {
-        let groups = match configured_groups(admin).await {
-            Err(failure)
-                if failure.exit() == Exit::Denied || failure.is(ErrorCode::UnsupportedVersion) =>
-            {
-                Vec::new()
-            }
-            groups => groups?,
-        };
-        let described = describe(admin.client(), GROUPS, &groups, None).await?;
-        let used = BTreeSet::from_iter(
-            described
-                .iter()
-                .flatten()
-                .chain(self.groups.values())
-                .filter_map(|settings| Some(settings.values.get(DEAD_LETTER_TOPIC)?.as_str())),
-        );
-        self.other_topics.retain(|name| !used.contains(name.as_str()));
+    /// Keeps `--prune` from the topics that take dead letters, because a queue that the caller cannot see may use them.
+    pub(super) async fn spare_dead_letters(
+        &mut self,
+        admin: &Admin<OsEnv>,
+        prefixes: &[String],
+    ) -> CommandResult<()> {
+        let pruned = self
+            .other_topics
+            .iter()
+            .filter(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+        let pruned = Vec::from_iter(pruned.cloned());
+        for (name, settings) in
+            pruned.iter().zip(describe(admin.client(), TOPICS, &pruned, None).await?)
+        {
+            let takes_dead_letters = match settings {
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => false,
+                settings => settings?
+                    .values
+                    .get(TAKES_DEAD_LETTERS)
+                    .is_some_and(|value| value.eq_ignore_ascii_case("true")),
+            };
+            self.spared_topics.extend(takes_dead_letters.then(|| name.clone()));
+        }
         Ok(())
     }
 }
+
+pub(super) const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
 /// A question about a group would create the topic of the offsets, perhaps before all brokers have come.
 async fn is_new_queue(admin: &Admin<OsEnv>, name: &Str) -> CommandResult<bool> {

@@ -44,6 +44,18 @@ pub(super) fn cost(change: &SettingChange, after: &DescribedSettings) -> Option<
             "deletes replaced values sooner"
         }
         DEAD_LETTER_TOPIC if new.trim().is_empty() => "drops the jobs that fail",
+        "errors.deadletterqueue.copy.record.enable" if is_same(old, "true") => {
+            "keeps failed jobs without their content"
+        }
+        "ottla.share.delay.ms"
+            if is_lower
+                && after
+                    .values
+                    .get(TTL_KEY)
+                    .is_some_and(|ttl| (1..u64::MAX).contains(&limit(ttl))) =>
+        {
+            "lets the waiting jobs expire sooner"
+        }
         TIERED if !after.is_tiered() => "deletes the records in the tier",
         TTL_KEY if limit(new) > 0 && (is_lower || limit(old) == 0) && limit(new) < u64::MAX => {
             "gives up the jobs that are older"

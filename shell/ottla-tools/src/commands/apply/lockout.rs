@@ -1,4 +1,5 @@
-//! Refuses a plan after which its caller could no longer change ACLs, and so could neither finish the plan nor take it back.
+//! Refuses a plan after which its caller could no longer change ACLs, and so could neither finish the plan nor take it back. It also
+//! refuses one that may lock out the nodes.
 
 use ottla_client::Admin;
 use ottla_client::admin::{AclBinding, Resource};
@@ -52,7 +53,9 @@ pub(super) async fn check(
     });
     let had_acls =
         state.acls.iter().flatten().any(|acl| acl.resource_type == AclResourceType::Cluster);
-    if denial.is_none() && (had_acls || is_allowed) {
+    let of_nodes =
+        if admin.client().cluster().brokers.len() > 1 { check_nodes(state, changes) } else { None };
+    if denial.is_none() && of_nodes.is_none() && (had_acls || is_allowed) {
         return Ok(None);
     }
     let broker = Resource::Broker(admin.client().cluster().brokers.keys().next().copied());
@@ -71,10 +74,31 @@ pub(super) async fn check(
         .is_some_and(|users| users.split(';').any(|user| Some(user.trim()) == caller.as_deref()));
     let may_be_open = setting("allow.everyone.if.no.acl.found")
         .is_some_and(|value| !value.eq_ignore_ascii_case("false"));
+    if may_be_open && of_nodes.is_some() {
+        return Ok(of_nodes);
+    }
     let advice = "Add --allow-lockout if you are a super user";
     Ok(match denial {
         _ if is_super_user => None,
         Some((_, step)) => Some(step.error(format_args!("this ACL may keep you from changing ACLs. {advice}"))),
         None => may_be_open.then(|| first.error(format_args!("the first ACL on the cluster closes it to all others, so allow yourself alter on it too. {advice}"))),
     })
+}
+
+/// With `allow.everyone.if.no.acl.found`, nodes that are no super users work until the cluster gets its first ACL. Then they are fenced.
+pub(super) fn check_nodes(state: &ClusterState, changes: &[PlanStep]) -> Option<String> {
+    let is_on_cluster = |acl: &AclBinding| acl.resource_type == AclResourceType::Cluster;
+    let mut added = changes.iter().filter_map(|step| match &step.change {
+        Change::CreateAcl(acl) if is_on_cluster(acl) => Some((acl, step)),
+        _ => None,
+    });
+    let (_, first) = added.clone().next()?;
+    let is_for_nodes = |acl: &AclBinding| {
+        acl.permission == AclPermission::Allow
+            && (acl.operation == AclOperation::ClusterAction
+                || acl.operation == AclOperation::All && acl.principal == ALL_USERS)
+    };
+    let is_safe =
+        state.acls.iter().flatten().any(is_on_cluster) || added.any(|(acl, _)| is_for_nodes(acl));
+    (!is_safe).then(|| first.error("the first ACL on the cluster closes it to nodes that are not in super.users; allow them cluster-action, or check that and use `ottla apply --allow-lockout`"))
 }

@@ -11,7 +11,7 @@ use ottla_protocol::acl::{
 };
 
 use super::change::{Change, PlanStep, SettingChange};
-use super::cluster_state::{ClusterState, is_internal};
+use super::cluster_state::{ClusterState, TAKES_DEAD_LETTERS, is_internal};
 use super::data_loss;
 use super::declaration::{Declaration, DeclaredSettings, DeclaredTopic};
 use super::yaml::FileLocation;
@@ -87,7 +87,13 @@ impl Plan {
             .iter()
             .filter(|name| options.prunes(name) && !dead_letter_topics.contains(&***name))
         {
-            plan.add(Change::DeleteTopic(name.clone()), None);
+            if state.spared_topics.contains(name) {
+                plan.notes.push(format!(
+                    "{name} takes dead letters, so it stays; `ottla topic delete` deletes it"
+                ));
+            } else {
+                plan.add(Change::DeleteTopic(name.clone()), None);
+            }
         }
         plan.compare_acls(declared, state, options);
         plan.notes.dedup();
@@ -312,18 +318,21 @@ fn check_dead_letters(
     declared: &Declaration,
     state: &ClusterState,
 ) -> Option<String> {
-    const KEY: &str = "errors.deadletterqueue.group.enable";
     let (name, location) = queue.get(DEAD_LETTER_TOPIC).filter(|(name, _)| !name.is_empty())?;
+    if !name.starts_with("dlq.") {
+        return Some(location.error("the queue stalls unless this name begins with the brokers' errors.deadletterqueue.topic.name.prefix, by default dlq."));
+    }
     let name = Str::from(name);
     let in_file = declared
         .topics
         .as_ref()
-        .and_then(|topics| Some(&topics.get(&name)?.0.settings.get(KEY)?.0));
-    let value = in_file.or_else(|| state.topics.get(&name)?.settings.values.get(KEY));
+        .and_then(|topics| Some(&topics.get(&name)?.0.settings.get(TAKES_DEAD_LETTERS)?.0));
+    let value =
+        in_file.or_else(|| state.topics.get(&name)?.settings.values.get(TAKES_DEAD_LETTERS));
     let is_ready = value.is_some_and(|value| value.eq_ignore_ascii_case("true"));
     (!is_ready).then(|| {
         location.error(format_args!(
-            "the queue stalls unless the topic {name} exists with {KEY}: true; declare it so"
+            "the queue stalls unless the topic {name} exists with {TAKES_DEAD_LETTERS}: true; declare it so"
         ))
     })
 }

@@ -20,7 +20,7 @@ use super::declaration::Declaration;
 use super::execution::{Execution, ExecutionMode, batches};
 use super::plan::{Plan, PlanOptions};
 use super::schemas::SchemaPlan;
-use super::{create_topics, files};
+use super::{create_topics, files, lockout};
 use crate::commands::registry::{LocalRegistry, RegistryClient};
 use crate::commands::{CommandResult, Failure};
 
@@ -48,6 +48,8 @@ pub struct StartupSources {
     pub separators: Option<String>,
     /// The number of brokers that the node's settings expect.
     pub brokers: usize,
+    /// Other nodes may have their rights only from `allow.everyone.if.no.acl.found`.
+    pub has_open_peers: bool,
 }
 
 #[derive(Debug, Default)]
@@ -227,6 +229,12 @@ impl StartupApply {
                 break plan;
             }
         };
+        if self.sources.has_open_peers
+            && let Some(risk) = lockout::check_nodes(state, &plan.changes)
+        {
+            plan.errors.push(risk);
+            plan.has_invalid_acl = true;
+        }
         if self.pending.is_none() {
             outcome.notes = plan.notes;
         }

@@ -141,3 +141,25 @@ fn pruning_spares_the_dead_letters_of_a_declared_queue() {
     );
     assert_eq!(lines[1..], ["delete topic a.old with all its records"]);
 }
+
+#[test]
+fn a_first_acl_on_the_cluster_must_let_the_nodes_in() {
+    for (operations, is_risky) in
+        [("describe", true), ("all", true), ("describe, cluster-action", false)]
+    {
+        let mut declared = Declaration::default();
+        files::add_text(
+            Path::new("f"),
+            &format!("acls: [{{user: a, allow: [{operations}], cluster: true}}]"),
+            &mut declared,
+        )
+        .unwrap();
+        let plan =
+            Plan::new(&declared, &empty(), &PlanOptions { prune: &[], resets_passwords: false });
+        assert_eq!(
+            lockout::check_nodes(&empty(), &plan.changes).is_some(),
+            is_risky,
+            "{operations}"
+        );
+    }
+}
