@@ -136,6 +136,11 @@ impl<E: Env> CallerGateway<E> {
         self.node().lifecycle.has_current_metadata()
     }
 
+    /// Whether this node has its rights at other nodes only from `allow.everyone.if.no.acl.found`, or from ACLs.
+    pub fn lacks_super_user(&self) -> bool {
+        crate::security::node_users::lacks_super_user(&self.config(), self.node().config.keyring())
+    }
+
     pub fn cluster_id(&self) -> &str {
         &self.node().identity.cluster_id
     }

@@ -33,8 +33,6 @@ impl NodeApply {
             create_topics: variable("KAFKA_CREATE_TOPICS").unwrap_or_default(),
             separators: variable("KAFKA_CREATE_TOPICS_SEPARATOR"),
             brokers: expected_brokers(config).unwrap_or(1),
-            has_open_peers: config.security.allow_everyone_if_no_acl_found
-                && (config.has_peers() || expected_brokers(config) > Some(1)),
         };
         if !config.is_broker() || sources.files.is_empty() && sources.create_topics.is_empty() {
             return Ok(None);
@@ -51,6 +49,12 @@ impl NodeApply {
         status.begin(std::mem::take(&mut apply.topics));
         let callers = broker.callers();
         let config = callers.config();
+        let has_peers = config.has_peers()
+            || expected_brokers(&config) > Some(1)
+            || callers.image().brokers.len() > 1;
+        apply.has_open_peers = has_peers
+            && config.security.allow_everyone_if_no_acl_found
+            && callers.lacks_super_user();
         let client = ottla_on_os::client_of(&callers, &HttpCaller::node());
         let registry = local_registry(client.env(), parts);
         RunningApply {

@@ -162,15 +162,18 @@ impl ClaimRules {
                         .as_str()
                         .or(claims["client_id"].as_str())
                         .map(str::to_owned),
-                    has_login_claims: ["auth_time", "sid"]
-                        .iter()
-                        .any(|name| !claims[name].is_null()),
+                    has_login_claims: has_login_claims(claims),
                     session_end_ms,
                 })
             }
             _ => Err(Token("names no user; check sasl.oauthbearer.sub.claim.name")),
         }
     }
+}
+
+/// Whether the claims have the time or the session of a login.
+pub fn has_login_claims(claims: &Value) -> bool {
+    !claims["auth_time"].is_null() || !claims["sid"].is_null()
 }
 
 /// The claim `aud`, which may be one text or a list.

@@ -8,7 +8,7 @@ use ottla_config::secured::PeerListener;
 use ottla_config::{BrokerConfig, SecurityProtocol, secured};
 use ottla_metadata::image::MetadataImage;
 use ottla_sasl::LoginRefusal;
-use ottla_sasl::oauth::{TokenHolder, audiences_of};
+use ottla_sasl::oauth::{TokenHolder, audiences_of, has_login_claims};
 use ottla_sasl::scram::ScramMechanism;
 
 use super::keyring::{Keyring, OwnLogin};
@@ -22,8 +22,8 @@ const MAY_NAME_NODE: LoginRefusal = LoginRefusal::Token(
 
 /// Whether a token that arrives at `listener` may be a node's, so that its name must not be checked.
 ///
-/// The ID token of a person is for its own client, while the token of an application is for the brokers. In doubt a token passes at a
-/// listener for nodes, because a refusal would stop the replication.
+/// A node's token resembles this node's own: in its audience, and in lacking the claims of a person's login. Until that token is known,
+/// every token passes at a listener for nodes, because a refusal would stop the replication.
 pub(crate) fn may_be_token_of_node(
     config: &BrokerConfig,
     keyring: &Keyring,
@@ -32,30 +32,49 @@ pub(crate) fn may_be_token_of_node(
 ) -> bool {
     let is_for_its_client =
         holder.client_id.as_ref().map(|client| holder.audiences.contains(client));
-    let is_for_nodes =
-        [PeerListener::of_brokers(&config.layers), PeerListener::of_controllers(&config.layers)]
-            .iter()
-            .any(|peer| peer.name == listener);
-    if is_for_nodes && is_for_its_client == Some(false) && !holder.has_login_claims {
-        return true;
+    let mut logins = keyring.own_logins();
+    logins.retain(|own| own.security.token.is_some());
+    if logins.is_empty() {
+        // Brokers may use OAuth towards a controller that itself uses a password.
+        return PeerListener::of_controllers(&config.layers).name == listener
+            && is_for_its_client == Some(false)
+            && !holder.has_login_claims;
     }
-    keyring.own_logins().iter().filter(|own| own.security.token.is_some()).any(|own| {
+    logins.iter().any(|own| {
+        let is_for_nodes = own.listener.name == listener;
         let Some(claims) = own.claims.get() else { return is_for_nodes };
+        if holder.has_login_claims && !has_login_claims(claims) {
+            return false;
+        }
         let audiences = audiences_of(claims);
-        let is_own_client = |audience: &String| {
-            ["azp", "client_id", "sub"].iter().any(|name| claims[name] == *audience)
-        };
+        let mut own_names =
+            ["azp", "client_id", "sub"].into_iter().filter_map(|name| claims[name].as_str());
+        let is_own_for_its_client =
+            own_names.any(|name| audiences.iter().any(|audience| audience.ends_with(name)));
         if audiences == holder.audiences
             || audiences.iter().any(|own| holder.audiences.contains(own))
         {
-            return is_for_its_client != Some(true) || audiences.iter().any(is_own_client);
+            return is_own_for_its_client || is_for_its_client != Some(true);
         }
-        // If the audience is the node's client, another node may have another.
+        // Each node may have a client of its own, and so another audience.
         is_for_nodes
-            && audiences.iter().any(is_own_client)
-            && user_of(config, own) != Some(&holder.user)
-            && !holder.has_login_claims
+            && is_own_for_its_client
+            && (holder.client_id.is_some() || user_of(config, own) != Some(&holder.user))
     })
+}
+
+/// Whether this node is known to log in to others as a user who is not in `super.users`.
+pub(crate) fn lacks_super_user(config: &BrokerConfig, keyring: &Keyring) -> bool {
+    keyring.own_logins().iter().any(|own| {
+        let is_anonymous = own.listener.protocol == SecurityProtocol::Plaintext;
+        user_of(config, own)
+            .or(is_anonymous.then_some("ANONYMOUS"))
+            .is_some_and(|user| !is_super_user(config, user))
+    })
+}
+
+fn is_super_user(config: &BrokerConfig, user: &str) -> bool {
+    config.super_users().any(|principal| principal.strip_prefix("User:") == Some(user))
 }
 
 /// Checks the name of a person.
@@ -69,7 +88,7 @@ pub(crate) fn check(
     if user == "ANONYMOUS" || logins.iter().any(|own| user_of(config, own) == Some(user)) {
         return Err(NAMES_NODE);
     }
-    if !config.super_users().any(|principal| principal.strip_prefix("User:") == Some(user)) {
+    if !is_super_user(config, user) {
         return Ok(());
     }
     let has_peers = config.has_peers() || image.is_none_or(|image| image.brokers.len() > 1);
@@ -140,11 +159,12 @@ mod tests {
         let env = OsEnv::new().unwrap();
         let keyring = Keyring::open(&env, &config).unwrap();
         keyring.learn_own_claims(&env).await;
+        assert!(lacks_super_user(&config, &keyring), "it is ANONYMOUS at the controller");
         for (listener, audiences, client_id, has_login_claims, is_exempt) in [
             ("NODES", "kafka", None, false, true),
-            ("NODES", "api://two", Some("two"), false, true),
-            ("CLIENTS", "api://two", Some("two"), false, false),
-            ("NODES", "account", Some("cli"), true, false),
+            ("CLIENTS", "kafka", Some("two"), false, true),
+            ("NODES", "cli", Some("other"), false, false),
+            ("NODES", "kafka", Some("cli"), true, false),
             ("NODES", "cli", None, false, false),
             ("NODES", "cli kafka", Some("cli"), false, false),
         ] {

@@ -12,6 +12,7 @@ use ottla_client::Admin;
 use ottla_client::admin::{NewTopic, Resource};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
+use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::change::{Change, PlanStep};
@@ -34,6 +35,8 @@ pub struct StartupApply {
     pending_schemas: Option<BTreeSet<String>>,
     /// The registry has stored a schema in another form, so each further attempt would add a version.
     schema_fault: Option<String>,
+    /// Other nodes may have their rights only from `allow.everyone.if.no.acl.found`.
+    pub has_open_peers: bool,
     /// The declared topics.
     pub topics: BTreeSet<Str>,
     /// The fields of the files that have no effect.
@@ -48,8 +51,6 @@ pub struct StartupSources {
     pub separators: Option<String>,
     /// The number of brokers that the node's settings expect.
     pub brokers: usize,
-    /// Other nodes may have their rights only from `allow.everyone.if.no.acl.found`.
-    pub has_open_peers: bool,
 }
 
 #[derive(Debug, Default)]
@@ -93,6 +94,7 @@ impl StartupApply {
             rejected_topics: BTreeSet::new(),
             pending_schemas: None,
             schema_fault: None,
+            has_open_peers: false,
             topics,
             warnings,
         })
@@ -229,11 +231,11 @@ impl StartupApply {
                 break plan;
             }
         };
-        if self.sources.has_open_peers
+        if self.has_open_peers
             && let Some(risk) = lockout::check_nodes(state, &plan.changes)
         {
             plan.errors.push(risk);
-            plan.has_invalid_acl = true;
+            plan.changes.retain(|step| !matches!(&step.change, Change::CreateAcl(acl) if acl.resource_type == AclResourceType::Cluster));
         }
         if self.pending.is_none() {
             outcome.notes = plan.notes;
