@@ -49,8 +49,11 @@ pub(crate) fn may_be_token_of_node(
         let audiences = audiences_of(claims);
         let mut own_names =
             ["azp", "client_id", "sub"].into_iter().filter_map(|name| claims[name].as_str());
-        let is_own_for_its_client =
-            own_names.any(|name| audiences.iter().any(|audience| audience.ends_with(name)));
+        let is_own_for_its_client = own_names.any(|name| {
+            audiences
+                .iter()
+                .any(|audience| audience == name || audience.ends_with(&format!("/{name}")))
+        });
         if audiences == holder.audiences
             || audiences.iter().any(|own| holder.audiences.contains(own))
         {
@@ -146,7 +149,7 @@ mod tests {
             ("sasl.mechanism.inter.broker.protocol", "OAUTHBEARER"),
             (
                 "sasl.jaas.config",
-                "a.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=one unsecuredLoginStringClaim_aud=kafka;",
+                "a.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=one unsecuredLoginStringClaim_aud=kafka unsecuredLoginStringClaim_azp=ka;",
             ),
             ("ottla.oauthbearer.allow.unsecured", "true"),
             ("ottla.oauthbearer.groups.claim.name", "groups"),
