@@ -44,7 +44,7 @@ def check(life: Life, backup: Path, older: int) -> None:
     life.expect(stored[:2] == [1, 2] or kept_seconds > RETENTION_SECONDS / 3, f"the restore points cover only {kept_seconds} s")
     life.expect(len(stored) < 1.5 * RETENTION_SECONDS, f"{len(stored)} restore points have not expired")
     life.succeeds(f"backup verify {backup}")
-    usable = [number for number in times if number < older and {number - 1, number + 1} <= times.keys()]
+    usable = [number for number in times if life.first_whole_point <= number < older and {number - 1, number + 1} <= times.keys()]
     life.expect(usable, "there is no older restore point")
     if usable:
         at = datetime.datetime.fromtimestamp(times[max(usable)] / 1000, datetime.UTC).isoformat(timespec="milliseconds")

@@ -109,6 +109,9 @@ class Life:
         self.admin = AdminClient(client(self.address))
         self.applications = Applications(self.address, seed)
         self.set_up()
+        self.next_point()
+        # Earlier restore points may be older than the topics.
+        self.first_whole_point = max(self.points())
         self.person.log_in(http(self.nodes[0]), ",".join(self.secured_addresses), folder / "tls/ca.pem")
         self.game = ending.enter_context(Game(folder / "game", ",".join(self.secured_addresses), folder / "tls/ca.pem"))
         self.applications.game = self.game
