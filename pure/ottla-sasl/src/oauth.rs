@@ -11,10 +11,7 @@ mod openid;
 pub use cookies::{CookieKeys, SignOnSession};
 pub use groups::ClaimedGroups;
 pub use jwks::IssuerKeys;
-pub use jwt::{
-    ClaimRules, TOKEN_BYTES_MAX, TokenHolder, WebToken, audiences_of, has_login_claims,
-    unsecured_token,
-};
+pub use jwt::{ClaimRules, TOKEN_BYTES_MAX, TokenHolder, WebToken, unsecured_token};
 pub use message::{BearerMessage, message};
 pub use openid::{IdToken, ProviderMetadata, code_challenge, form, url_encoded};
 

@@ -44,11 +44,8 @@ pub struct ClaimRules {
 pub struct TokenHolder {
     pub user: String,
     pub groups: ClaimedGroups,
-    pub audiences: Vec<String>,
-    /// The client that has asked for the token, if the token names it.
+    /// The client that has asked for the token, if the token tells.
     pub client_id: Option<String>,
-    /// The token has the time or the session of a person's login.
-    pub has_login_claims: bool,
     /// When the session must end, in milliseconds since 1970. Always later than the time of the check.
     pub session_end_ms: i64,
 }
@@ -157,12 +154,7 @@ impl ClaimRules {
                 Ok(TokenHolder {
                     user: user.to_owned(),
                     groups: groups.unwrap_or_default(),
-                    audiences,
-                    client_id: claims["azp"]
-                        .as_str()
-                        .or(claims["client_id"].as_str())
-                        .map(str::to_owned),
-                    has_login_claims: has_login_claims(claims),
+                    client_id: client_of(claims),
                     session_end_ms,
                 })
             }
@@ -171,13 +163,20 @@ impl ClaimRules {
     }
 }
 
-/// Whether the claims have the time or the session of a login.
-pub fn has_login_claims(claims: &Value) -> bool {
-    !claims["auth_time"].is_null() || !claims["sid"].is_null()
+/// OpenID Connect names the client in `azp`, RFC 9068 in `client_id`, Entra's older tokens in `appid`, and Okta in `cid`. An ID token
+/// may name it only as its single audience.
+fn client_of(claims: &Value) -> Option<String> {
+    let named =
+        ["azp", "client_id", "appid", "cid"].into_iter().find_map(|name| claims[name].as_str());
+    match (named, &audiences_of(claims)[..]) {
+        (Some(client), _) => Some(client.to_owned()),
+        (None, [audience]) => Some(audience.clone()),
+        (None, _) => None,
+    }
 }
 
 /// The claim `aud`, which may be one text or a list.
-pub fn audiences_of(claims: &Value) -> Vec<String> {
+pub(super) fn audiences_of(claims: &Value) -> Vec<String> {
     let named =
         claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
     named.iter().filter_map(Value::as_str).map(str::to_owned).collect()

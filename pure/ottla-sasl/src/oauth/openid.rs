@@ -3,7 +3,8 @@
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::{ClaimRules, IssuerKeys, TokenHolder, WebToken, audiences_of, encode64, groups};
+use super::jwt::audiences_of;
+use super::{ClaimRules, IssuerKeys, TokenHolder, WebToken, encode64, groups};
 use crate::LoginRefusal::{self, Token};
 
 /// The document at `/.well-known/openid-configuration`.

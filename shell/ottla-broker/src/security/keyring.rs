@@ -110,7 +110,8 @@ impl Keyring {
             refreshing: tokio::sync::Mutex::new(()),
             warned: Mutex::default(),
         };
-        let faults = keyring.load(env, &config.layers);
+        let mut faults = keyring.load(env, &config.layers);
+        faults.extend(super::node_users::check_client_ids(config, &keyring).err());
         for (name, issuer) in keyring.offered_issuers(&config.layers) {
             if issuer.as_ref().is_ok_and(TokenIssuer::is_unsecured) {
                 tracing::warn!(

@@ -4,66 +4,50 @@
 //! the users of other nodes only as super users that could log in at a listener for nodes, so those are refused too.
 
 use ottla_client::LoginMechanism;
-use ottla_config::secured::PeerListener;
 use ottla_config::{BrokerConfig, SecurityProtocol, secured};
 use ottla_metadata::image::MetadataImage;
 use ottla_sasl::LoginRefusal;
-use ottla_sasl::oauth::{TokenHolder, audiences_of, has_login_claims};
+use ottla_sasl::oauth::TokenHolder;
 use ottla_sasl::scram::ScramMechanism;
 
 use super::keyring::{Keyring, OwnLogin};
 use super::{issuer, users};
 
-const NAMES_NODE: LoginRefusal =
-    LoginRefusal::Token("has the name of a node's own user; a person needs another name");
+const NAMES_NODE: LoginRefusal = LoginRefusal::Token(
+    "has the name of a node's own user; a person needs another name, and a node's client must be in ottla.oauthbearer.node.client.ids",
+);
 const MAY_NAME_NODE: LoginRefusal = LoginRefusal::Token(
-    "has the name of a super user that may be a node; a person needs another name, or rights from a group",
+    "has the name of a super user that may be a node; a person needs another name, or rights from a group, and a node's client must be in ottla.oauthbearer.node.client.ids",
 );
 
-/// Whether a token that arrives at `listener` may be a node's, so that its name must not be checked.
-///
-/// A node's token resembles this node's own: in its audience, and in lacking the claims of a person's login. Until that token is known,
-/// every token passes at a listener for nodes, because a refusal would stop the replication.
-pub(crate) fn may_be_token_of_node(
-    config: &BrokerConfig,
-    keyring: &Keyring,
-    listener: &str,
-    holder: &TokenHolder,
-) -> bool {
-    let is_for_its_client =
-        holder.client_id.as_ref().map(|client| holder.audiences.contains(client));
-    let mut logins = keyring.own_logins();
-    logins.retain(|own| own.security.token.is_some());
-    if logins.is_empty() {
-        // Brokers may use OAuth towards a controller that itself uses a password.
-        return PeerListener::of_controllers(&config.layers).name == listener
-            && is_for_its_client == Some(false)
-            && !holder.has_login_claims;
+/// Whether the token was issued to a client of the nodes, so that its name must not be checked.
+pub(crate) fn is_token_of_node(config: &BrokerConfig, holder: &TokenHolder) -> bool {
+    holder
+        .client_id
+        .as_ref()
+        .is_some_and(|client| config.ottla.oauthbearer_node_client_ids.contains(client))
+}
+
+/// No claim tells a node's token from a person's at every provider. So where both log in by OAuth, the operator must name the nodes'
+/// clients. Otherwise the nodes would refuse each other.
+pub(super) fn check_client_ids(config: &BrokerConfig, keyring: &Keyring) -> Result<(), String> {
+    let clients = &config.ottla.oauthbearer_node_client_ids;
+    if let Some(console) =
+        config.ottla.console_oidc_client_id.as_ref().filter(|id| clients.contains(id))
+    {
+        return Err(format!(
+            "ottla.oauthbearer.node.client.ids has {console:?}, through which people log in to the console; give the nodes a client of their own"
+        ));
     }
-    logins.iter().any(|own| {
-        let is_for_nodes = own.listener.name == listener;
-        let Some(claims) = own.claims.get() else { return is_for_nodes };
-        if holder.has_login_claims && !has_login_claims(claims) {
-            return false;
-        }
-        let audiences = audiences_of(claims);
-        let mut own_names =
-            ["azp", "client_id", "sub"].into_iter().filter_map(|name| claims[name].as_str());
-        let is_own_for_its_client = own_names.any(|name| {
-            audiences
-                .iter()
-                .any(|audience| audience == name || audience.ends_with(&format!("/{name}")))
-        });
-        if audiences == holder.audiences
-            || audiences.iter().any(|own| holder.audiences.contains(own))
-        {
-            return is_own_for_its_client || is_for_its_client != Some(true);
-        }
-        // Each node may have a client of its own, and so another audience.
-        is_for_nodes
-            && is_own_for_its_client
-            && (holder.client_id.is_some() || user_of(config, own) != Some(&holder.user))
-    })
+    let meets_people = |own: &OwnLogin<'_>| {
+        own.security.token.is_some()
+            && issuer::claim_rules(&config.layers, &own.listener.name)
+                .is_ok_and(|rules| rules.is_for_people)
+    };
+    if clients.is_empty() && keyring.own_logins().iter().any(meets_people) {
+        return Err("both nodes and people log in by OAuth; set ottla.oauthbearer.node.client.ids to the client ids of all nodes, so that no person can take a node's name".to_owned());
+    }
+    Ok(())
 }
 
 /// Whether this node is known to log in to others as a user who is not in `super.users`.
@@ -131,12 +115,13 @@ fn user_of<'a>(config: &BrokerConfig, own: &'a OwnLogin<'_>) -> Option<&'a str> 
 #[cfg(test)]
 mod tests {
     use ottla_config::{Layers, Setting};
+    use ottla_env::Env;
     use ottla_env::os::OsEnv;
 
     use super::*;
 
     #[tokio::test]
-    async fn only_a_token_with_the_audience_of_the_nodes_may_have_their_names() {
+    async fn only_a_token_of_a_client_of_the_nodes_may_have_their_names() {
         let settings = [
             ("process.roles", "broker"),
             ("node.id", "1"),
@@ -155,34 +140,34 @@ mod tests {
             ("ottla.oauthbearer.groups.claim.name", "groups"),
             ("super.users", "User:one;User:two"),
         ];
-        let config = BrokerConfig::build(Layers::new(
-            settings.map(|(key, value)| Setting::flag(key, value)),
-        ))
-        .unwrap();
+        let with_clients = |clients| {
+            let all = settings.into_iter().chain([("ottla.oauthbearer.node.client.ids", clients)]);
+            BrokerConfig::build(Layers::new(all.map(|(key, value)| Setting::flag(key, value))))
+                .unwrap()
+        };
         let env = OsEnv::new().unwrap();
+        let faults = Keyring::open(&env, &with_clients("")).err().unwrap();
+        assert!(faults[0].contains("set ottla.oauthbearer.node.client.ids"), "{faults:?}");
+        let config = with_clients("ka, kb");
         let keyring = Keyring::open(&env, &config).unwrap();
         keyring.learn_own_claims(&env).await;
         assert!(lacks_super_user(&config, &keyring), "it is ANONYMOUS at the controller");
-        for (listener, audiences, client_id, has_login_claims, is_exempt) in [
-            ("NODES", "kafka", None, false, true),
-            ("CLIENTS", "kafka", Some("two"), false, true),
-            ("NODES", "cli", Some("other"), false, false),
-            ("NODES", "kafka", Some("cli"), true, false),
-            ("NODES", "cli", None, false, false),
-            ("NODES", "cli kafka", Some("cli"), false, false),
+        let issuer = keyring.issuer("NODES").unwrap();
+        for (claims, is_exempt) in [
+            ("azp=ka aud=kafka", true),
+            ("client_id=kb sid=1", true),
+            ("aud=kb", true),
+            ("azp=cli aud=ka", false),
+            ("aud=kafka", false),
+            ("scope=none", false),
         ] {
-            let audiences = audiences.split(' ').map(str::to_owned).collect();
-            let holder = TokenHolder {
-                audiences,
-                client_id: client_id.map(str::to_owned),
-                has_login_claims,
-                ..TokenHolder::default()
-            };
-            assert_eq!(
-                may_be_token_of_node(&config, &keyring, listener, &holder),
-                is_exempt,
-                "{listener}: {holder:?}"
-            );
+            let pairs =
+                claims.split(' ').chain(["sub=one"]).filter_map(|pair| pair.split_once('='));
+            let pairs =
+                Vec::from_iter(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            let token = ottla_sasl::oauth::unsecured_token(&pairs, env.wall_ms(), 600);
+            let holder = issuer.check(&env, &token).await.unwrap();
+            assert_eq!(is_token_of_node(&config, &holder), is_exempt, "{claims}");
         }
         assert_eq!(
             ["one", "two", "ann"].map(|user| check(&config, &keyring, None, user)),

@@ -58,9 +58,7 @@ impl<E: Env> LoginRealm<'_, E> {
         let issuer =
             issuer.ok_or(LoginRefusal::Token("cannot be checked: the listener has no issuer"))?;
         let holder = issuer.check(self.env, token).await?;
-        if issuer.is_for_people()
-            && !node_users::may_be_token_of_node(self.config, self.keyring, listener, &holder)
-        {
+        if issuer.is_for_people() && !node_users::is_token_of_node(self.config, &holder) {
             node_users::check(self.config, self.keyring, self.image, &holder.user)?;
         }
         if holder.groups.are_omitted {
