@@ -97,6 +97,7 @@ impl StoredLogin {
                 OsDisk.create_private_file(&unfinished, format!("{file:#}\n").as_bytes())
             })
             .and_then(|()| OsDisk.rename(&unfinished, path))
+            .and_then(|()| path.parent().map_or(Ok(()), |folder| OsDisk.sync_dir(folder)))
             .map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 
