@@ -17,8 +17,9 @@ pub struct ApplyStatus {
 impl ApplyStatus {
     /// Until [`Self::report`], the node is not ready, and does not auto-create these topics. A client that waits for the port would
     /// otherwise create them first, with the default settings.
-    pub fn begin(&self, topics: BTreeSet<Str>) {
-        *self.awaited_topics.lock() = Some(topics);
+    pub fn begin(&self, topics: Vec<NewTopic>) {
+        *self.awaited_topics.lock() = Some(topics.iter().map(|topic| topic.name.clone()).collect());
+        self.set_waiting_topics(topics);
     }
 
     /// Sets the differences between the files and the cluster.
@@ -27,7 +28,7 @@ impl ApplyStatus {
         *self.awaited_topics.lock() = None;
     }
 
-    /// Names the declared topics that need more brokers. Those may never come, so a client can still auto-create such a topic. It then
+    /// Names the declared topics that the node could not create yet. It may never succeed, so a client can still auto-create one. It then
     /// gets the default number of replicas, but its declared partitions and settings, which cannot be corrected without harm.
     pub fn set_waiting_topics(&self, topics: Vec<NewTopic>) {
         *self.waiting_topics.lock() = topics;

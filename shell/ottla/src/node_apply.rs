@@ -46,7 +46,7 @@ impl NodeApply {
     pub(crate) fn start(self, broker: &Broker<OsEnv>, parts: &Extensions) -> RunningApply {
         let NodeApply(mut apply) = self;
         let status = Arc::clone(broker.monitor().apply_status());
-        status.begin(std::mem::take(&mut apply.topics));
+        status.begin(apply.waiting_topics.clone());
         let callers = broker.callers();
         let config = callers.config();
         let has_peers = config.has_peers()
@@ -114,7 +114,7 @@ impl RunningApply {
             .iter()
             .take(LOGGED_MAX)
             .for_each(|note| tracing::info!("ottla apply: {}", escape_control(note)));
-        self.status.set_waiting_topics(outcome.waiting_topics);
+        self.status.set_waiting_topics(self.apply.waiting_topics.clone());
         if outcome.made.len() > LOGGED_MAX {
             tracing::info!("applied {} further changes", outcome.made.len() - LOGGED_MAX);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::PathBuf;
 
-use ottla_client::admin::{AclBinding, QuotaHolder};
+use ottla_client::admin::{AclBinding, NewTopic, QuotaHolder};
 use ottla_protocol::Str;
 use ottla_schema::CompatibilityLevel;
 use ottla_schema::SchemaFormat;
@@ -35,6 +35,21 @@ pub(super) struct DeclaredTopic {
     pub(super) settings: DeclaredSettings,
     /// A topic of this name that exists stays as it is.
     pub(super) is_only_created: bool,
+}
+
+impl DeclaredTopic {
+    pub(super) fn to_new_topic(&self, name: &Str) -> NewTopic {
+        NewTopic {
+            partitions: self.partitions,
+            replication_factor: self.replicas,
+            configs: self
+                .settings
+                .iter()
+                .map(|(key, (value, _))| (key.into(), value.into()))
+                .collect(),
+            ..NewTopic::new(name.clone())
+        }
+    }
 }
 
 #[derive(Clone)]

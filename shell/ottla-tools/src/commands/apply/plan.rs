@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::{AclBinding, NewTopic, Resource};
+use ottla_client::admin::{AclBinding, Resource};
 use ottla_client::copying::description::{DescribedSettings, TopicDescription};
 use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
 use ottla_protocol::Str;
@@ -113,16 +113,7 @@ impl Plan {
     }
 
     fn create_topic(&mut self, name: &Str, topic: &DeclaredTopic, location: &FileLocation) {
-        let new = NewTopic {
-            partitions: topic.partitions,
-            replication_factor: topic.replicas,
-            configs: topic
-                .settings
-                .iter()
-                .map(|(key, (value, _))| (key.into(), value.into()))
-                .collect(),
-            ..NewTopic::new(name.clone())
-        };
+        let new = topic.to_new_topic(name);
         self.add(Change::CreateTopic(new), Some(location)).settings = locations(&topic.settings);
     }
 

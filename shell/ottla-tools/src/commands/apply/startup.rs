@@ -37,8 +37,8 @@ pub struct StartupApply {
     schema_fault: Option<String>,
     /// Other nodes may have their rights only from `allow.everyone.if.no.acl.found`.
     pub has_open_peers: bool,
-    /// The declared topics.
-    pub topics: BTreeSet<Str>,
+    /// The declared topics that may not exist yet: at first all, and after a pass those that need more brokers.
+    pub waiting_topics: Vec<NewTopic>,
     /// The fields of the files that have no effect.
     pub warnings: Vec<String>,
 }
@@ -60,8 +60,6 @@ pub struct ApplyOutcome {
     /// The remarks of the first plan.
     pub notes: Vec<String>,
     pub differences: Vec<String>,
-    /// The topics that need more brokers.
-    pub waiting_topics: Vec<NewTopic>,
     /// Brokers are missing or have not answered, so a later attempt may do more.
     pub is_waiting: bool,
 }
@@ -87,7 +85,8 @@ impl StartupApply {
         if !errors.is_empty() {
             return Err(format!("ottla.apply.file: {}", errors.join("\n")));
         }
-        let topics = topics.unwrap_or_default().into_keys().collect();
+        let waiting_topics =
+            topics.iter().flatten().map(|(name, (topic, _))| topic.to_new_topic(name)).collect();
         Ok(StartupApply {
             sources,
             pending: None,
@@ -95,7 +94,7 @@ impl StartupApply {
             pending_schemas: None,
             schema_fault: None,
             has_open_peers: false,
-            topics,
+            waiting_topics,
             warnings,
         })
     }
@@ -111,7 +110,6 @@ impl StartupApply {
             let made = outcome.made.len();
             let differences = std::mem::take(&mut outcome.differences);
             outcome.is_waiting = false;
-            outcome.waiting_topics.clear();
             if let Err(failure) = self.pass(admin, registry, &mut outcome).await {
                 outcome.differences.push(failure.text());
                 outcome.is_waiting = true;
@@ -147,6 +145,7 @@ impl StartupApply {
         let steps = self.harmless_steps(&mut declared, &state, outcome);
         let execution = Execution { admin, mode: ExecutionMode::CarryOut };
         let (others, acls) = steps.split_at(steps.partition_point(|step| !step.change.is_acl()));
+        let mut waiting_topics = Vec::new();
         for batch in batches(others) {
             for (step, failure) in execution.send(batch).await? {
                 match failure {
@@ -154,7 +153,7 @@ impl StartupApply {
                     Some(failure) => {
                         if let Change::CreateTopic(topic) = &step.change {
                             self.rejected_topics.insert(topic.name.clone());
-                            outcome.waiting_topics.extend(
+                            waiting_topics.extend(
                                 failure
                                     .is(ErrorCode::InvalidReplicationFactor)
                                     .then(|| topic.clone()),
@@ -165,12 +164,13 @@ impl StartupApply {
                 }
             }
         }
+        self.waiting_topics = waiting_topics;
         match execution.run(acls).await {
             Ok(_) => outcome.made.extend(acls.iter().map(ToString::to_string)),
             Err(Failure::Other(rejection)) => outcome.differences.push(rejection),
             Err(failure) => return Err(failure),
         }
-        outcome.is_waiting = !outcome.waiting_topics.is_empty();
+        outcome.is_waiting = !self.waiting_topics.is_empty();
         if declared.subjects.is_empty()
             || self.pending_schemas.as_ref().is_some_and(BTreeSet::is_empty)
         {
@@ -234,7 +234,8 @@ impl StartupApply {
         if self.has_open_peers
             && let Some(risk) = lockout::check_nodes(state, &plan.changes)
         {
-            plan.errors.push(risk);
+            plan.errors
+                .push(format!("{risk}; until then, every client may administer the cluster"));
             plan.changes.retain(|step| !matches!(&step.change, Change::CreateAcl(acl) if acl.resource_type == AclResourceType::Cluster));
         }
         if self.pending.is_none() {
