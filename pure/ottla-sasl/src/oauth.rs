@@ -11,7 +11,7 @@ mod openid;
 pub use cookies::{CookieKeys, SignOnSession};
 pub use groups::ClaimedGroups;
 pub use jwks::IssuerKeys;
-pub use jwt::{ClaimRules, TOKEN_BYTES_MAX, TokenHolder, WebToken, unsecured_token};
+pub use jwt::{ClaimRules, TOKEN_BYTES_MAX, TokenHolder, WebToken, client_of, unsecured_token};
 pub use message::{BearerMessage, message};
 pub use openid::{IdToken, ProviderMetadata, code_challenge, form, url_encoded};
 

@@ -42,7 +42,7 @@ impl ConfigCell {
         let following = async move {
             let mut changes = cell.watch();
             loop {
-                cell.keyring.learn_own_claims(&env_of_task).await;
+                cell.keyring.learn_own_claims(&env_of_task, &cell.get()).await;
                 let _either = env_of_task.timeout(STORES_EVERY, changes.changed()).await;
                 cell.refresh_keyring(&env_of_task).await;
                 cell.keyring.refresh_issuers(&env_of_task, &cell.get().layers).await;

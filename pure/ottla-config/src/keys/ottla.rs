@@ -162,8 +162,8 @@ keys! {
         console_oidc_scope: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.scope", ReadOnly, Low;
         /// PEM file with the CAs that the OpenID provider's certificate may come from. By default those of the system.
         console_oidc_truststore: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.truststore.location", ReadOnly, Low;
-        /// Client ids with which the nodes get their OAuth tokens. With sign-on or groups, only tokens of these clients may have the
-        /// name of a node's user. No person may be able to log in through one of them.
+        /// Client ids with which the nodes get their OAuth tokens. If it is set, only tokens of these clients may have the
+        /// name of a node's user or of a super user. No person may be able to log in through one of them.
         oauthbearer_node_client_ids: Vec<String> = "", Check::Any, "ottla.oauthbearer.node.client.ids", ReadOnly, Low;
         /// Time after which a session of the console passes through the OpenID provider again.
         console_session_ms: i64 = "3600000", at_least(1000), "ottla.console.session.ms", ReadOnly, Low;

@@ -165,7 +165,7 @@ impl ClaimRules {
 
 /// OpenID Connect names the client in `azp`, RFC 9068 in `client_id`, Entra's older tokens in `appid`, and Okta in `cid`. An ID token
 /// may name it only as its single audience.
-fn client_of(claims: &Value) -> Option<String> {
+pub fn client_of(claims: &Value) -> Option<String> {
     let named =
         ["azp", "client_id", "appid", "cid"].into_iter().find_map(|name| claims[name].as_str());
     match (named, &audiences_of(claims)[..]) {

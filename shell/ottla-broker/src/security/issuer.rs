@@ -150,7 +150,11 @@ pub fn claim_rules(layers: &Layers, listener: &str) -> Result<ClaimRules, String
         issuer: own("expected.issuer"),
         audiences: audiences.map(str::to_owned).collect(),
         user_claim: own("sub.claim.name").ok_or("sasl.oauthbearer.sub.claim.name is empty")?,
-        is_for_people: groups_claim.is_some() || layers.is_set("ottla.console.oidc.issuer"),
+        is_for_people: groups_claim.is_some()
+            || layers.is_set("ottla.console.oidc.issuer")
+            || layers
+                .set_value("ottla.oauthbearer.node.client.ids")
+                .is_some_and(|ids| !ids.trim().is_empty()),
         groups_claim,
         clock_skew_ms: skew_seconds.unwrap_or(0).max(0).saturating_mul(1000),
     })

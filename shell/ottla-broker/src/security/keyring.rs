@@ -163,7 +163,7 @@ impl Keyring {
     }
 
     /// Gets the claims of this node's own tokens, if people log in and they are not known yet. May wait for the network.
-    pub(crate) async fn learn_own_claims<E: Env>(&self, env: &E) {
+    pub(crate) async fn learn_own_claims<E: Env>(&self, env: &E, config: &BrokerConfig) {
         if !self.issuers.values().flatten().any(TokenIssuer::is_for_people) {
             return;
         }
@@ -172,7 +172,14 @@ impl Keyring {
                 && let Ok(token) = login.token(env).await
                 && let Ok(token) = WebToken::parse(&token)
             {
-                own.claims.get_or_init(|| token.unchecked_claims());
+                let client = ottla_sasl::oauth::client_of(
+                    own.claims.get_or_init(|| token.unchecked_claims()),
+                )
+                .unwrap_or_default();
+                let listed = &config.ottla.oauthbearer_node_client_ids;
+                if !listed.is_empty() && !listed.contains(&client) {
+                    self.warn(env, format!("this node's token has the client {client:?}, which ottla.oauthbearer.node.client.ids lacks, so other nodes may refuse it"));
+                }
             }
         }
     }

@@ -78,7 +78,13 @@ pub(crate) fn check(
     if !is_super_user(config, user) {
         return Ok(());
     }
-    let has_peers = config.has_peers() || image.is_none_or(|image| image.brokers.len() > 1);
+    // Some node logs in by OAuth, so its user may be any super user, whatever this node's own mechanism is.
+    if !config.ottla.oauthbearer_node_client_ids.is_empty() {
+        return Err(MAY_NAME_NODE);
+    }
+    let has_peers = config.has_peers()
+        || !config.is_broker()
+        || image.is_none_or(|image| image.brokers.len() > 1);
     let has_scram_keys = |mechanism| {
         image.is_none_or(|image| users::scram_credential(image, mechanism, user).is_some())
     };
@@ -150,7 +156,7 @@ mod tests {
         assert!(faults[0].contains("set ottla.oauthbearer.node.client.ids"), "{faults:?}");
         let config = with_clients("ka, kb");
         let keyring = Keyring::open(&env, &config).unwrap();
-        keyring.learn_own_claims(&env).await;
+        keyring.learn_own_claims(&env, &config).await;
         assert!(lacks_super_user(&config, &keyring), "it is ANONYMOUS at the controller");
         let issuer = keyring.issuer("NODES").unwrap();
         for (claims, is_exempt) in [
@@ -173,5 +179,17 @@ mod tests {
             ["one", "two", "ann"].map(|user| check(&config, &keyring, None, user)),
             [Err(NAMES_NODE), Err(MAY_NAME_NODE), Ok(())]
         );
+    }
+
+    #[tokio::test]
+    async fn a_node_without_oauth_or_groups_protects_the_names_of_nodes_with_oauth() {
+        let settings = [("super.users", "User:two"), ("ottla.oauthbearer.node.client.ids", "ka")];
+        let config = BrokerConfig::build(Layers::new(
+            settings.map(|(key, value)| Setting::flag(key, value)),
+        ))
+        .unwrap();
+        let keyring = Keyring::open(&OsEnv::new().unwrap(), &config).unwrap();
+        assert!(issuer::claim_rules(&config.layers, "CONTROLLER").unwrap().is_for_people);
+        assert_eq!(check(&config, &keyring, None, "two"), Err(MAY_NAME_NODE));
     }
 }
