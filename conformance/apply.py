@@ -160,10 +160,15 @@ def with_too_few_brokers(folder):
     """A client gets the declared topic, and the registry's topic is not created with one replica."""
     with Node(folder, {"ottla.apply.file": "kafka.yaml", "ottla.http.listen": "off"}, variables={"KAFKA_CREATE_TOPICS": "a:4:3:compact"}) as node:
         node.prepare()
-        (folder / "kafka.yaml").write_text("""schemas: {s: {schema: '"int"'}}""")
+        (folder / "kafka.yaml").write_text("""schemas: {s: {schema: '"int"'}}\ntopics: {b: {partitions: 4, config: {cleanup.policy: compact, retension.ms: 1}}}""")
         assert node.start().line("the schemas wait for more brokers")
-        ottla(f"kcat -P -t a -K : -b {node.address}", "key:value\n")
-        assert re.search("PartitionCount: 4.*compact", ottla(f"kafka-topics --describe --topic a --bootstrap-server {node.address}"))
+        text = (folder / "kafka.yaml").read_text()
+        (folder / "kafka.yaml").write_text("")
+        assert node.line("not applied: .*declares nothing")
+        for name in "ab":
+            ottla(f"kcat -P -t {name} -K : -b {node.address}", "key:value\n")
+            assert re.search("PartitionCount: 4.*compact", ottla(f"kafka-topics --describe --topic {name} --bootstrap-server {node.address}"))
+        (folder / "kafka.yaml").write_text(text)
         assert node.line("replicas 1 -> 3")
 
 

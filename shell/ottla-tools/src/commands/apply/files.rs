@@ -34,7 +34,7 @@ pub(super) fn add_text(file: &Path, text: &str, declared: &mut Declaration) -> P
     }
     let documents = yaml::parse(file, text)?;
     if documents.is_empty() {
-        declared.warnings.push(format!("{} declares nothing", file.display()));
+        declared.warnings.push(format!("{} {DECLARES_NOTHING}", file.display()));
     }
     for document in documents {
         let added = match document.get("kind") {
@@ -95,5 +95,6 @@ fn read_text(path: &Path) -> Parsed<String> {
     Ok(decode(&name, &bytes, Unmarked::Utf8).map_err(|error| error.to_string())?.to_string())
 }
 
+pub(super) const DECLARES_NOTHING: &str = "declares nothing";
 const FOLDER_DEPTH_MAX: usize = 16;
 const FILE_BYTES_MAX: u64 = 64 << 20;

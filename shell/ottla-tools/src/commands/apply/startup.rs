@@ -37,7 +37,7 @@ pub struct StartupApply {
     schema_fault: Option<String>,
     /// Other nodes may have their rights only from `allow.everyone.if.no.acl.found`.
     pub has_open_peers: bool,
-    /// The declared topics that may not exist yet: at first all, and after a pass those that need more brokers.
+    /// The declared topics that may not exist yet: at first all, and after a pass those that the controller has rejected.
     pub waiting_topics: Vec<NewTopic>,
     /// The fields of the files that have no effect.
     pub warnings: Vec<String>,
@@ -137,6 +137,11 @@ impl StartupApply {
         let (mut declared, errors) =
             read.map_err(|_| Failure::Other("the node is stopping".to_owned()))?;
         outcome.differences.extend(errors);
+        // A program that writes a file may have emptied it for a moment.
+        let is_emptied = |warning: &String| {
+            warning.ends_with(files::DECLARES_NOTHING) && !self.warnings.contains(warning)
+        };
+        declared.errors.extend(declared.warnings.drain(..).filter(is_emptied));
         if !declared.errors.is_empty() {
             outcome.differences.append(&mut declared.errors);
             return Ok(());
@@ -153,11 +158,8 @@ impl StartupApply {
                     Some(failure) => {
                         if let Change::CreateTopic(topic) = &step.change {
                             self.rejected_topics.insert(topic.name.clone());
-                            waiting_topics.extend(
-                                failure
-                                    .is(ErrorCode::InvalidReplicationFactor)
-                                    .then(|| topic.clone()),
-                            );
+                            waiting_topics.push(topic.clone());
+                            outcome.is_waiting |= failure.is(ErrorCode::InvalidReplicationFactor);
                         }
                         outcome.differences.push(step.error(failure.text()));
                     }
@@ -170,7 +172,6 @@ impl StartupApply {
             Err(Failure::Other(rejection)) => outcome.differences.push(rejection),
             Err(failure) => return Err(failure),
         }
-        outcome.is_waiting = !self.waiting_topics.is_empty();
         if declared.subjects.is_empty()
             || self.pending_schemas.as_ref().is_some_and(BTreeSet::is_empty)
         {
