@@ -82,8 +82,13 @@ async function startKeycloak(callback) {
     `--http-port=${port}`,
     '--log-level=warn',
   ]
-  const child = spawn(join(home, 'bin/kc.sh'), flags, { stdio: 'inherit' })
-  const stop = () => child.kill('SIGKILL')
+  const child = spawn(join(home, 'bin/kc.sh'), flags, { stdio: 'inherit', detached: true })
+  // The script may run Java as its child, so the signal goes to their process group.
+  const stop = () => {
+    if (child.exitCode !== null || !process.listeners('exit').includes(stop)) return
+    process.off('exit', stop)
+    process.kill(-child.pid, 'SIGKILL')
+  }
   process.on('exit', stop)
   const issuer = `http://127.0.0.1:${port}/realms/shop`
   await until('Keycloak answers', async () => (await fetch(issuer).catch(() => null))?.ok)
