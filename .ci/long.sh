@@ -3,7 +3,7 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
-  apply keycloak http mirror backup routine tier chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  apply keycloak http mirror backup routine tier lake chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 all-features dist)
@@ -41,7 +41,7 @@ long_install() {
 # The tests build all features together. Here each set compiles alone, and the smallest one runs.
 long_features() {
   local set
-  for set in tools backup schemas console schemas,tools ""; do
+  for set in tools backup schemas console schemas,tools lake ""; do
     step cargo clippy --quiet --locked -p ottla --no-default-features --features "$set" -- -D warnings
   done
   step cargo test --quiet --locked -p ottla-testing --features schemas,apply --test it
@@ -100,6 +100,14 @@ long_kafka_programs() {
 long_apply() {
   optimized
   step python3 conformance/apply.py "$ottla" --seed "$seed" --clusters 30 --kafka 4.4.0
+}
+long_lake() {
+  optimized
+  tool weed from_conda seaweedfs
+  must "$xtask" conformance aiokafka --binary "$ottla"
+  step needs weed conformance/python/.venv/bin/python conformance/lake/run.py "$ottla" --seed "$seed" --topics 40 --java
+  step needs weed conformance/python/.venv/bin/python conformance/lake/run.py "$ottla" --kafka 4.4.0
+  step env OTTLA_FIRST_SEED="$seed" OTTLA_LAKE_SEEDS=1000 OTTLA_LAKE_COMMITS=10000 cargo test --release --locked -p ottla-lake --test it
 }
 long_keycloak() {
   local version=26.7.3

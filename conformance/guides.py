@@ -39,7 +39,7 @@ KAFKAJS = REPOSITORY / "conformance" / "kafkajs"
 PACKAGES = {"schema-commands": REPOSITORY / "conformance" / "schemas"}
 PAGES = """retention transactions queues first-application groups acknowledgements acls logins commands cluster configuration
 backup balance http monitoring production quotas schemas schema-commands scripts secure slow streams tables
-tiered-storage tls upgrades webhooks live-state apply"""
+tiered-storage tls upgrades webhooks live-state apply lake"""
 BLOCK = re.compile(r"^```(\w+) ?([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command goes on in the next line after a backslash, and within quotes.
 COMMAND = re.compile(r"""^\$ ((?:'[^']*'|"[^"]*"|\\\n|.)*)\n((?:(?!\$ ).*\n)*)""", re.MULTILINE)
@@ -167,6 +167,8 @@ def run_page(binary: Path, name: str) -> bool:
             "XDG_CONFIG_HOME": str(folder),
             "OTTLA_REPLICA_DELAY_MAX_MS": DELAY_MAX_MS,
         }
+        if "$ duckdb" in page:
+            add_duckdb(folder, variables)
         ports = {"9092": int(node.address.split(":")[1]), "9404": http, "9094": free_port()}
         terminal = Terminal(folder, variables, ports, ending)
         terminal.save((GUIDES / "first-application.md").read_text())
@@ -177,6 +179,15 @@ def run_page(binary: Path, name: str) -> bool:
             return False
     print(f"ok {name}: {commands} commands in {time.monotonic() - began:.1f} s", flush=True)
     return True
+
+
+def add_duckdb(folder: Path, variables: dict[str, str]) -> None:
+    """`cargo xtask conformance` installs DuckDB and its extensions with the Python clients, so that it downloads nothing here."""
+    packages = REPOSITORY / "conformance" / "python" / ".venv"
+    (folder / "duckdb").symlink_to(packages / "bin" / "duckdb")
+    variables["HOME"] = str(folder)
+    statements = "".join(f"INSTALL '{path}';" for path in packages.glob("lib/*/site-packages/duckdb_extension_*/**/*.duckdb_extension"))
+    subprocess.run([folder / "duckdb", "-c", statements], env=variables, check=True)
 
 
 def run_blocks(terminal: Terminal, page: str) -> int:

@@ -34,6 +34,12 @@ def kill_mirror(life: Life, dice: random.Random) -> None:
     life.mirror.launch()
 
 
+def kill_lake(life: Life, dice: random.Random) -> None:
+    time.sleep(dice.random() * 2)
+    life.lake.kill()
+    life.lake.launch()
+
+
 def kill_push(life: Life, dice: random.Random) -> None:
     time.sleep(dice.random() * 2)
     life.webhooks.kill()
@@ -204,12 +210,13 @@ def mirror_twice(life: Life, dice: random.Random) -> None:
 
 
 def delete_records(life: Life, _: random.Random) -> None:
-    """Retention removes the oldest order, which the backup and the mirror have."""
+    """Retention removes the oldest order, which the backup, the mirror and the lake have."""
     ledger = life.applications.ledger["orders"][0]
     removed = life.removed.setdefault("orders", {}).setdefault(0, [])
     if ledger:
         life.next_point()
         until("the target has the order", lambda: any(ledger[0] in one.records[0] for one in read_topics(life.target.address, ["orders"]).values()))
+        life.succeeds(f"lake {life.lake_words} --exit")
         removed.append(ledger.pop(0))
         delete_before(life, TopicPartition("orders", 0, len(removed)))
 
@@ -222,6 +229,7 @@ def delete_before(life: Life, place: TopicPartition) -> None:
 def lose_all_disks(life: Life) -> None:
     """Ends the life: the same settings start an empty cluster, which must leave the backup alone."""
     life.webhooks.kill()
+    life.lake.kill()
     life.mirror.stop()
     for node in life.nodes:
         node.kill()
@@ -240,5 +248,5 @@ def lose_all_disks(life: Life) -> None:
 ACTS: list[Callable[[Life, random.Random], None]] = [
     kill_broker, kill_mirror, restore_during_restart, create_topic_again, erase_key, damage_pack,
     empty_store, add_partition, move_replicas, empty_target, mirror_twice, delete_records,
-    kill_push, stop_receiver, lose_disk, restore_mirrored_topic,
+    kill_push, stop_receiver, lose_disk, restore_mirrored_topic, kill_lake,
 ]

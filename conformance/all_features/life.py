@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient
 from game import PASSWORD, Game
 from harness.bucket import CountingBucket
 from harness.commands import SMALL, attempt, cluster, ottla
+from harness.lake import LakeProcess
 from harness.seaweed import DIRECT
 from load import SCHEMA_ID, Applications
 from reader import (
@@ -29,6 +30,7 @@ from reader import (
     work,
 )
 from sign_on import Person
+from tables import LAKE_TOPICS, LAKE_URL, table_difference
 from webhooks import Webhooks
 
 from harness import LIMIT_SECONDS, Node, free_addresses, ottla_binary, until
@@ -116,6 +118,9 @@ class Life:
         self.game = ending.enter_context(Game(folder / "game", ",".join(self.secured_addresses), folder / "tls/ca.pem"))
         self.applications.game = self.game
         self.mirror.launch()
+        self.lake_words = f"{' '.join(LAKE_TOPICS)} table payments --to {LAKE_URL} -b {self.address}"
+        self.succeeds(f"lake {self.lake_words} --exit")
+        self.lake = ending.enter_context(LakeProcess(folder / "lake", f"{self.lake_words} --every 2s").launch())
         self.webhooks = ending.enter_context(Webhooks(folder / "push", self.address).launch())
 
     def adapt(self, node: Node) -> None:
@@ -200,6 +205,9 @@ class Life:
         ledger = self.applications.ledger
         self.expect_soon("the consumer of kafkajs", lambda: self.game.difference(ledger["scores"]))
         self.expect_soon("the receiver of the webhooks", lambda: self.webhooks.difference(ledger["transfers"]))
+        for name in LAKE_TOPICS:
+            self.expect_soon("the lake", lambda name=name: table_difference(name, ledger[name], self.removed.get(name, {})))
+        self.succeeds(f"lake {self.lake_words} --exit")
         difference = self.person.difference([http(node) for node in self.nodes], sum(map(len, source["orders"].records.values())))
         self.expect(not difference, f"the member of a group: {difference}")
         (self.folder / "export.yaml").write_text(self.command("apply --export"))

@@ -7,6 +7,8 @@ pub mod cursor;
 mod syntax;
 mod java;
 mod re2;
+mod choice;
 
+pub use choice::{NameChoice, NameRefusal};
 pub use java::{JavaPattern, SeparatorPattern};
 pub use re2::NamePattern;

@@ -9,6 +9,65 @@ pub const KEY_HEADER: &str = "__key_schema_id";
 /// Record header with the guid of the value's schema.
 pub const VALUE_HEADER: &str = "__value_schema_id";
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RecordPart {
+    Key,
+    Value,
+}
+
+impl RecordPart {
+    pub fn name(self) -> &'static str {
+        match self {
+            RecordPart::Key => "key",
+            RecordPart::Value => "value",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SchemaIdentifier {
+    Id(i32),
+    Guid([u8; 16]),
+}
+
+/// A key or a value that seems to name a schema.
+#[derive(Clone, Copy)]
+pub struct FramedPayload<'a> {
+    pub identifier: SchemaIdentifier,
+    /// The bytes after the id or the guid.
+    rest: &'a [u8],
+    whole: &'a [u8],
+}
+
+/// Finds the schema that the `bytes` of a key or value name. The record's last header for this part goes before a prefix.
+#[inline]
+pub fn unframe<'a>(
+    part: RecordPart,
+    bytes: &'a [u8],
+    headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+) -> Option<FramedPayload<'a>> {
+    let name = if part == RecordPart::Key { KEY_HEADER } else { VALUE_HEADER };
+    let header = headers.filter(|(own, _)| *own == name.as_bytes()).last();
+    let (identifier, rest) =
+        match (header.and_then(|(_, value)| header_guid(value?)), schema_id(bytes)) {
+            (Some((guid, rest)), _) => (SchemaIdentifier::Guid(guid), rest),
+            (None, Some((id @ 1.., rest))) => (SchemaIdentifier::Id(id), rest),
+            _ => return None,
+        };
+    Some(FramedPayload { identifier, rest, whole: bytes })
+}
+
+impl<'a> FramedPayload<'a> {
+    /// Returns Protobuf's message path, and the payload.
+    pub fn split(&self, format: SchemaFormat) -> Result<(Vec<i32>, &'a [u8]), PayloadError> {
+        let (path, rest) = message_path(format, self.rest)?;
+        Ok((
+            path,
+            if matches!(self.identifier, SchemaIdentifier::Id(_)) { rest } else { self.whole },
+        ))
+    }
+}
+
 /// Splits a zero byte and four bytes of id from the rest. Other data can look like this too: an id proves nothing until
 /// the registry knows it.
 pub fn schema_id(bytes: &[u8]) -> Option<(i32, &[u8])> {
@@ -81,11 +140,12 @@ pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-pub(crate) fn take_zigzag(bytes: &mut &[u8]) -> Option<i64> {
+/// Takes one of Avro's ints or longs.
+pub fn take_zigzag(bytes: &mut &[u8]) -> Option<i64> {
     take_varint(bytes).map(|number| (number >> 1) as i64 ^ -((number & 1) as i64))
 }
 
-pub(crate) fn put_zigzag(out: &mut Vec<u8>, number: i64) {
+pub fn put_zigzag(out: &mut Vec<u8>, number: i64) {
     let mut rest = ((number << 1) ^ (number >> 63)) as u64;
     while rest >= 0x80 {
         out.push(rest as u8 | 0x80);

@@ -39,5 +39,5 @@ pub use level::CompatibilityLevel;
 pub use outline::{EmptyField, FieldKind, FieldOutline};
 pub use parsed::{ParsedSchema, SchemaFields};
 pub use type_tree::{RecordType, TypeTree, ValueType};
-pub use typed_json::{QuotedType, TypedJson};
+pub use typed_json::{JsonVisitor, QuotedType, TypedJson};
 pub use value_walk::{ScalarValue, ValueStep, ValueVisitor};

@@ -67,8 +67,9 @@ impl TypedJson {
     }
 }
 
-pub(crate) struct JsonVisitor {
-    pub(crate) json: TypedJson,
+/// Writes the steps of a walk, or those of one of its values, as JSON.
+pub struct JsonVisitor {
+    pub json: TypedJson,
     format: SchemaFormat,
     style: JsonStyle,
     bytes_max: usize,
@@ -104,7 +105,7 @@ impl ValueVisitor for JsonVisitor {
 }
 
 impl JsonVisitor {
-    pub(crate) fn new(format: SchemaFormat, style: JsonStyle, payload_bytes: usize) -> Self {
+    pub fn new(format: SchemaFormat, style: JsonStyle, payload_bytes: usize) -> Self {
         let json = TypedJson { has_integers: true, ..TypedJson::default() };
         JsonVisitor { json, format, style, bytes_max: json_bytes(payload_bytes) }
     }

@@ -4,7 +4,6 @@
 //! the summary at the start of a restore point.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -14,7 +13,8 @@ use ottla_archive::point::{BackupPoint, HEAD_BYTES_MAX, PointHead};
 use ottla_archive::{ArchiveDamage, names};
 use ottla_env::Env;
 use ottla_env::store::{
-    ObjectPart, Store, StoreCall, StoreError, StoreFault, StoredObject, list_page,
+    ObjectPart, Store, StoreCall, StoreError, StoreFault, StoredObject, create_once, list_page,
+    with_retries,
 };
 use ottla_protocol::Uuid;
 use tokio::sync::oneshot;
@@ -254,22 +254,12 @@ impl<E: Env> BackupVault<E> {
         Transfer(outcome)
     }
 
-    /// Creates an object. If the name is taken, that may be this call's own earlier attempt, whose response was lost.
     pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> BackupResult {
-        for _ in 0..TRIES {
-            let create = || self.store.create(name, bytes.clone());
-            match self.with_retries((WRITE, name), bytes.len(), create).await {
-                Err(error) if error.store_fault() == Some(StoreFault::Exists) => {}
-                outcome => return outcome,
-            }
-            // S3 also returns this error while another write to the name is in progress.
-            match self.get(name, ObjectPart::Whole, bytes.len()).await? {
-                Some(found) if found == bytes => return Ok(()),
-                Some(_) => break,
-                None => self.env.sleep(RETRY_PAUSE).await,
-            }
-        }
-        Err(BackupError::Overtaken)
+        let created = create_once(&self.env, &*self.store, name, bytes).await;
+        created
+            .map_err(|error| self.failure(WRITE, name, error))?
+            .then_some(())
+            .ok_or(BackupError::Overtaken)
     }
 
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> BackupResult {
@@ -305,30 +295,17 @@ impl<E: Env> BackupVault<E> {
         BackupError::Damaged(format!("{}/{name} cannot be read: {why}", self.url()))
     }
 
-    /// Runs a store call with retries. The time limit grows with the `bytes` that the call may transfer.
     async fn with_retries<'a, T: Send>(
         &self,
         (verb, name): (&str, &str),
         bytes: usize,
         call: impl Fn() -> StoreCall<'a, T> + Send + Sync,
     ) -> BackupResult<T> {
-        let limit = CALL_MAX + Duration::from_secs(bytes as u64 / BYTES_PER_SECOND_MIN);
-        let mut tries = 0;
-        loop {
-            let error = match self.env.timeout(limit, call()).await {
-                Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) => error,
-                Err(_) => StoreError::new(
-                    StoreFault::Failed,
-                    format!("no answer within {} s", limit.as_secs()),
-                ),
-            };
-            tries += 1;
-            if error.fault != StoreFault::Failed || tries == TRIES {
-                return Err(BackupError::Store(format!("{verb} {}/{name}", self.url()), error));
-            }
-            self.env.sleep(RETRY_PAUSE * tries).await;
-        }
+        with_retries(&self.env, bytes, call).await.map_err(|error| self.failure(verb, name, error))
+    }
+
+    fn failure(&self, verb: &str, name: &str, error: StoreError) -> BackupError {
+        BackupError::Store(format!("{verb} {}/{name}", self.url()), error)
     }
 }
 
@@ -354,8 +331,3 @@ pub(crate) const READS_AT_ONCE: usize = 16;
 const DELETES_AT_ONCE: usize = 256;
 const POINT_BYTES_USUAL: usize = 1 << 20;
 const FOOTER_BYTES_USUAL: u64 = 16 << 10;
-const CALL_MAX: Duration = Duration::from_secs(15);
-/// The slowest transfer rate that is tolerated, for each of the transfers that share a link.
-const BYTES_PER_SECOND_MIN: u64 = 30_000;
-const TRIES: u32 = 4;
-const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -9,6 +9,10 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 
+mod retries;
+
+pub use retries::{create_once, with_retries};
+
 /// Smallest part of an upload, except for its last. Some stores also want all other parts to be of one size.
 pub const UPLOAD_PART_BYTES_MIN: usize = 5 << 20;
 

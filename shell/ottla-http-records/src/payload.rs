@@ -9,6 +9,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use ottla_client::ConsumedRecord;
 use ottla_http::work::{self, HttpWork, SHORT_BYTES_MAX};
+pub use ottla_schema::framing::RecordPart;
 use ottla_schema::{JsonStyle, SchemaFormat, TypedJson, framing};
 use serde_json::value::RawValue;
 
@@ -32,21 +33,6 @@ pub enum PayloadFormat {
     /// Text in UTF-8.
     String,
     Schema(SchemaFormat),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RecordPart {
-    Key,
-    Value,
-}
-
-impl RecordPart {
-    pub fn name(self) -> &'static str {
-        match self {
-            RecordPart::Key => "key",
-            RecordPart::Value => "value",
-        }
-    }
 }
 
 impl PayloadFormat {

@@ -382,7 +382,9 @@ pub(crate) async fn unmatched<E: Env>(
     groups: &[SourceGroup],
 ) -> MirrorResult<Vec<(Str, Option<String>)>> {
     let mut found = Vec::new();
-    for (pattern, name) in context.options.groups.unmatched(groups.iter().map(|one| &one.name)) {
+    for (pattern, name) in
+        context.options.groups.unmatched(groups.iter().map(|one| one.name.as_str()))
+    {
         let Some(name) = name else {
             found.push((pattern, None));
             continue;

@@ -47,8 +47,11 @@ impl SourceView {
         let known = earlier
             .iter()
             .flat_map(|view| view.topics.iter().map(|one| &one.name).chain(view.hidden.keys()));
-        let named =
-            options.topics.unmatched(listed(&cluster)).into_iter().filter_map(|(_, name)| name);
+        let named = options
+            .topics
+            .unmatched(listed(&cluster).map(Str::as_str))
+            .into_iter()
+            .filter_map(|(_, name)| name);
         let missing = known.cloned().chain(named).filter(|name| cluster.topic(name).is_none());
         let missing = Vec::from_iter(BTreeSet::from_iter(missing));
         if !missing.is_empty() {
@@ -75,7 +78,8 @@ impl SourceView {
             let refusal = options.topics.refusal(name).filter(|one| *one != NameRefusal::NoPattern);
             Some((name.detach(), refusal.filter(|_| *name != SCHEMAS)?))
         };
-        let unmatched = options.topics.unmatched(listed(cluster)).into_iter();
+        let unmatched =
+            options.topics.unmatched::<Str>(listed(cluster).map(Str::as_str)).into_iter();
         Arc::new(SourceView {
             topics: topics()
                 .filter(|one| !one.is_internal && is_chosen(&one.name))

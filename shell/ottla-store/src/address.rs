@@ -1,5 +1,6 @@
 //! Opens the store that a URL names.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use object_store::path::Path;
@@ -19,10 +20,38 @@ use crate::variables::StoreVariables;
 /// # Errors
 /// If the URL or the variables are wrong. The message tells the user what to change.
 pub fn open(env: &OsEnv, url: &str, variables: &StoreVariables) -> Result<Arc<dyn Store>, String> {
+    open_with(url, variables, &|path| FolderStore::new(env.clone(), path))
+}
+
+/// Like [`open`], for objects that other programs read. The files of a folder follow the umask.
+pub fn open_shared(
+    env: &OsEnv,
+    url: &str,
+    variables: &StoreVariables,
+) -> Result<Arc<dyn Store>, String> {
+    open_with(url, variables, &|path| {
+        FolderStore::new(env.clone(), without_parents(&path)).shared()
+    })
+}
+
+/// Resolves each `..`, because readers get this path, and may lack the folder in which the command has run.
+fn without_parents(path: &std::path::Path) -> PathBuf {
+    let resolved = path
+        .ancestors()
+        .find(|outer| outer.ends_with(".."))
+        .and_then(|outer| Some(outer.canonicalize().ok()?.join(path.strip_prefix(outer).ok()?)));
+    resolved.as_deref().unwrap_or(path).components().collect()
+}
+
+fn open_with(
+    url: &str,
+    variables: &StoreVariables,
+    at: &dyn Fn(PathBuf) -> FolderStore,
+) -> Result<Arc<dyn Store>, String> {
     let folder = |path: &str| {
         let path =
             std::path::absolute(path).map_err(|_| format!("{path:?} is no folder; {FORMS}"))?;
-        Ok(Arc::new(FolderStore::new(env.clone(), path.components().collect())) as Arc<dyn Store>)
+        Ok(Arc::new(at(path.components().collect())) as Arc<dyn Store>)
     };
     let Some((scheme, rest)) = url.split_once("://") else {
         // A backup that was meant for a bucket must not land in a folder called `s3:`.

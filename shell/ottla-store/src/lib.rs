@@ -12,5 +12,5 @@ mod bucket;
 mod clouds;
 mod address;
 
-pub use address::open;
+pub use address::{open, open_shared};
 pub use variables::StoreVariables;

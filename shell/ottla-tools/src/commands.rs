@@ -72,6 +72,8 @@ pub mod apply;
 pub use connection::ClusterFlags;
 use failure::Failure;
 pub use login::security as client_security;
+#[cfg(feature = "commands")]
+pub use registry::{RegistryFlags, SchemaLookup};
 
 /// The result of a command: the exit code of the program, or the reason why the command failed.
 type CommandResult<T = Exit> = Result<T, Failure>;

@@ -24,7 +24,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::logging;
 
-mod flags;
+pub(crate) mod flags;
 mod restore;
 
 pub(crate) use flags::BackupCommand;

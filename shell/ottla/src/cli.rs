@@ -55,6 +55,9 @@ pub(crate) enum Command {
     #[cfg(feature = "backup")]
     #[command(subcommand, alias = "backups")]
     Backup(crate::backup::BackupCommand),
+    /// Keep topics as Apache Iceberg tables in a folder or a bucket, for SQL engines.
+    #[cfg(feature = "lake")]
+    Lake(crate::lake::LakeFlags),
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
     #[cfg(feature = "tools")]

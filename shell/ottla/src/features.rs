@@ -97,6 +97,7 @@ pub(crate) fn refuse_line(error: &clap::Error) -> ! {
         ),
         (cfg!(feature = "schemas"), "`schemas` (mirror)"),
         (cfg!(feature = "backup"), "`backup`"),
+        (cfg!(feature = "lake"), "`lake`"),
     ]);
     let Some(note) = note.filter(|_| error.kind() == ErrorKind::InvalidSubcommand) else {
         error.exit()

@@ -25,6 +25,8 @@ mod node_mirror;
 mod backup;
 #[cfg_attr(not(feature = "backup"), path = "node_backup/absent.rs")]
 mod node_backup;
+#[cfg(feature = "lake")]
+mod lake;
 #[cfg_attr(not(feature = "tools"), path = "node_apply/absent.rs")]
 mod node_apply;
 
@@ -76,6 +78,8 @@ fn run(cli: Cli) -> Exit {
         Some(Command::Mirror(flags)) => mirror::run(&flags),
         #[cfg(feature = "backup")]
         Some(Command::Backup(command)) => backup::run(&command),
+        #[cfg(feature = "lake")]
+        Some(Command::Lake(flags)) => lake::run(&flags),
         #[cfg(feature = "tools")]
         Some(Command::Group(command)) => commands::group::run(command),
         #[cfg(feature = "tools")]

@@ -55,15 +55,7 @@ async fn copy(env: &OsEnv, flags: &MirrorFlags) -> Result<(), (Exit, String)> {
     let failed = |reason| (Exit::Failed, reason);
     let options = flags.options().map_err(usage)?;
     let metrics = Arc::new(OnceLock::new());
-    let table = RouteTable { routes: monitoring::mirror_routes(&metrics), ..RouteTable::default() };
-    let _http = match flags.metrics.as_deref().map(http_config).transpose().map_err(usage)? {
-        Some(config) => {
-            HttpServer::start(env, &config, Arc::new(table), None).await.map_err(|fault| {
-                failed(fault.replace(HTTP_KEY, "--metrics").replace(", or to off", ""))
-            })?
-        }
-        None => None,
-    };
+    let _http = serve_metrics(env, flags.metrics.as_deref(), &metrics).await?;
     let (source, target) = flags.scope.connect(env).await?;
     let mut signals = os::shutdown_signal()
         .map_err(|error| failed(format!("cannot listen for signals: {error}")))?;
@@ -193,6 +185,21 @@ async fn check_login(client: &Client<OsEnv>) -> ottla_client::Result<()> {
     }
 }
 
+/// Serves the page at the address of `--metrics`, until the server is dropped.
+pub(crate) async fn serve_metrics(
+    env: &OsEnv,
+    address: Option<&str>,
+    page: &Arc<OnceLock<MirrorPage>>,
+) -> Result<Option<HttpServer>, (Exit, String)> {
+    let Some(address) = address else { return Ok(None) };
+    let config = http_config(address).map_err(|reason| (Exit::Usage, reason))?;
+    let table = RouteTable { routes: monitoring::mirror_routes(page), ..RouteTable::default() };
+    let started = HttpServer::start(env, &config, Arc::new(table), None).await;
+    started.map_err(|fault| {
+        (Exit::Failed, fault.replace(HTTP_KEY, "--metrics").replace(", or to off", ""))
+    })
+}
+
 fn http_config(address: &str) -> Result<BrokerConfig, String> {
     BrokerConfig::build(Layers::new([Setting::flag(HTTP_KEY, address)]))
         .map_err(|_| format!("--metrics takes HOST:PORT, not {address:?}"))
@@ -202,7 +209,7 @@ fn ending(error: MirrorError) -> (Exit, String) {
     (error.cause().map_or(Exit::Failed, endpoint::exit_of), error.to_string())
 }
 
-fn fail(exit: Exit, reason: &str) -> Exit {
+pub(crate) fn fail(exit: Exit, reason: &str) -> Exit {
     output::eprint_line(&format!("error: {reason}"));
     exit
 }
@@ -218,14 +225,17 @@ async fn show(env: &OsEnv, progress: &MirrorProgress) -> Infallible {
         let now = progress.summary(env.now());
         let text = line(&now, (now.bytes - last.bytes) / seconds);
         if is_terminal {
-            // Return the cursor to the start of the line, so that the next log line overwrites this one. Line wrapping is off while
-            // it is printed.
-            output::log(&format!("{CLEAR_LINE}\x1b[?7l{text}\x1b[?7h\r"));
+            rewrite_line(&text);
         } else if now != last {
             tracing::info!("{text}");
         }
         last = now;
     }
+}
+
+/// Returns the cursor to the start of the line, so that the next log line overwrites this one. Line wrapping is off while it is printed.
+pub(crate) fn rewrite_line(text: &str) {
+    output::log(&format!("{CLEAR_LINE}\x1b[?7l{text}\x1b[?7h\r"));
 }
 
 fn line(all: &MirrorSummary, bytes_per_second: u64) -> String {

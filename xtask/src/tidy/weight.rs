@@ -5,32 +5,34 @@ use std::process::Command;
 
 use crate::source;
 
-const SCHEMA_LIBRARIES: &[&str] = &["ottla-schema", "ottla-table", "jsonschema", "protox", "cel"];
+const SCHEMA_LIBRARIES: &[&str] = &["ottla-schema", "ottla-table", "referencing", "protox", "cel"];
 const REGISTRY: &[&str] = &["ottla-registry"];
 const SCHEMA_USERS: &[&str] = &["ottla-http-registry", "ottla-http-proxy", "ottla-mirror"];
 const CONSOLE: &[&str] = &["ottla-http-console", "ottla-console", "askama"];
 const TOOLS: &[&str] = &["ratatui-core", "hdrhistogram"];
 const BACKUP: &[&str] = &["ottla-backup", "object_store"];
+const LAKE: &[&str] = &["ottla-lake", "parquet"];
 const BINARY: &[&str] = &["ottla-http", "ottla-tools", "clap"];
-const TEST_ORACLES: &[&str] = &["apache-avro"];
-const PARTS: [&[&str]; 8] =
-    [SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS, BACKUP, BINARY, TEST_ORACLES];
+const TEST_ORACLES: &[&str] = &["apache-avro", "jsonschema"];
+const PARTS: [&[&str]; 9] =
+    [SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS, BACKUP, LAKE, BINARY, TEST_ORACLES];
 
 /// Each entry has a package, its enabled features, and the optional parts that this build must contain. It must contain no other
 /// part.
-const BUILDS: [(&str, &str, &[&[&str]]); 9] = [
+const BUILDS: [(&str, &str, &[&[&str]]); 10] = [
     ("ottla-broker", "", &[]),
     ("ottla-testing", "default", &[]),
-    ("ottla-testing", "schemas", &[&["ottla-schema", "jsonschema", "protox"], REGISTRY]),
+    ("ottla-testing", "schemas", &[&["ottla-schema", "referencing", "protox"], REGISTRY]),
     ("ottla", "", &[BINARY]),
     ("ottla", "tools", &[BINARY, SCHEMA_LIBRARIES, TOOLS]),
     ("ottla", "backup", &[BINARY, SCHEMA_LIBRARIES, TOOLS, BACKUP]),
+    ("ottla", "lake", &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, TOOLS, BACKUP, LAKE]),
     ("ottla", "schemas", &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS]),
     ("ottla", "console", &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE]),
     (
         "ottla",
         "default",
-        &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS, BACKUP],
+        &[BINARY, SCHEMA_LIBRARIES, REGISTRY, SCHEMA_USERS, CONSOLE, TOOLS, BACKUP, LAKE],
     ),
 ];
 

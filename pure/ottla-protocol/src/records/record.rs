@@ -38,6 +38,16 @@ pub struct RecordRef<'a> {
 }
 
 impl<'a> RecordRef<'a> {
+    /// A message of magic 0 or 1, which has no headers.
+    pub fn of_legacy(
+        offset: i64,
+        timestamp: i64,
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+    ) -> Self {
+        RecordRef { offset, offset_delta: 0, timestamp, key, value, headers_count: 0, headers: &[] }
+    }
+
     /// The headers in their original order, including duplicates.
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
         let mut reader = VarintReader::new(self.headers, 0);

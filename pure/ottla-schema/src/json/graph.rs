@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use jsonschema::{Draft, Registry, Retrieve, Uri, uri};
+use referencing::{Draft, Registry, Retrieve, Uri, uri};
 use serde_json::Value;
 
 use super::keywords::{IN_PLACE, Subschema, SubschemaKey, reference_of};
@@ -155,7 +155,7 @@ impl SchemaGraph {
 /// The base URI of a schema without an `$id`. Nothing is ever fetched from it.
 const BASE: &str = "https://schema.invalid/-";
 
-/// Returns the total length of the JSON pointers of a value and of all values in it. The `jsonschema` library keeps such a pointer
+/// Returns the total length of the JSON pointers of a value and of all values in it. The `referencing` library keeps such a pointer
 /// for each keyword.
 fn path_bytes(value: &Value, own: usize) -> usize {
     match value {
@@ -189,9 +189,9 @@ fn settle_draft(document: &mut Value) -> Option<Draft> {
     Some(Draft::from_schema_uri(uri))
 }
 
-fn unresolved(error: jsonschema::ReferencingError) -> SchemaError {
+fn unresolved(error: referencing::Error) -> SchemaError {
     match error {
-        jsonschema::ReferencingError::Unretrievable { uri, .. } => {
+        referencing::Error::Unretrievable { uri, .. } => {
             let name = uri.trim_start_matches(BASE.trim_end_matches('-'));
             SchemaError::new(format_args!(
                 "the $ref {name:?} is unknown: add a reference with that name; Ottla fetches nothing"

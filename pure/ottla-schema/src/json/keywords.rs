@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jsonschema::Draft;
+use referencing::Draft;
 use serde_json::{Map, Value, json};
 
 use crate::error::SchemaError;

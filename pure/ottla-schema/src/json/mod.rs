@@ -1,4 +1,4 @@
-//! JSON Schema, drafts 4 to 2020-12. `jsonschema` resolves references, with no network and no files.
+//! JSON Schema, drafts 4 to 2020-12. `referencing` resolves references, with no network and no files.
 
 mod checks;
 mod compatibility;

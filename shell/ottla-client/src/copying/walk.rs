@@ -163,10 +163,20 @@ pub async fn fetch_unthrottled<E: Env>(
     by_id: bool,
     request: &FetchRequest,
 ) -> Result<FetchResponse> {
+    fetch_unthrottled_by_version(client, to, by_id, |_| request.clone()).await
+}
+
+/// Like [`fetch_unthrottled`], for a request that depends on the version.
+pub async fn fetch_unthrottled_by_version<E: Env>(
+    client: &Client<E>,
+    to: (Target, Lane),
+    by_id: bool,
+    request: impl Fn(i16) -> FetchRequest,
+) -> Result<FetchResponse> {
     let env = client.env();
     let deadline = env.now() + THROTTLED_MAX;
     while env.now() < deadline {
-        let response = client.call_on_slow_link(to, by_id, |_| request.clone()).await?;
+        let response = client.call_on_slow_link(to, by_id, &request).await?;
         let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
         let has_partition = response.responses.iter().any(|topic| !topic.partitions.is_empty());
         if has_partition || response.error_code != 0 {

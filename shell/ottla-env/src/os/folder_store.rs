@@ -1,4 +1,4 @@
-//! A folder as an object store. Each object is a file that only its owner may read. It is written and synced under a temporary
+//! A folder as an object store. Each object is a file, by default one that only its owner may read. It is written and synced under a temporary
 //! name, and then renamed.
 //!
 //! Its calls bypass [`super::OsDisk`] and the node's disk threads, because a network share that hangs must not end the node.
@@ -24,11 +24,18 @@ pub struct FolderStore {
     env: OsEnv,
     root: PathBuf,
     url: String,
+    /// The permissions of new folders, before the umask. Files get them without the right to execute.
+    mode: u32,
 }
 
 impl FolderStore {
     pub fn new(env: OsEnv, root: PathBuf) -> FolderStore {
-        FolderStore { env, url: root.display().to_string(), root }
+        FolderStore { env, url: root.display().to_string(), root, mode: 0o700 }
+    }
+
+    /// Lets the umask decide who may read the files, for objects that other programs use.
+    pub fn shared(self) -> FolderStore {
+        FolderStore { mode: 0o777, ..self }
     }
 
     /// The store at an absolute path or `file:///FOLDER`, for builds without support for cloud storage. `None` for anything else.
@@ -46,10 +53,11 @@ impl FolderStore {
     fn write(&self, name: &str, bytes: Bytes, replaces: bool) -> StoreCall<'static, ()> {
         let unfinished = self.unfinished();
         let path = self.root.join(name);
+        let mode = self.mode;
         blocking(move || {
-            let written = begin(&unfinished).and_then(|file| {
+            let written = begin(&unfinished, mode).and_then(|file| {
                 file.write_all_at(&bytes, 0)?;
-                finish(&file, &unfinished, &path, replaces)
+                finish(&file, &unfinished, &path, replaces, mode)
             });
             written.inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(failure)
         })
@@ -118,9 +126,11 @@ impl Store for FolderStore {
     fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>> {
         let unfinished = self.unfinished();
         let path = self.root.join(name);
+        let mode = self.mode;
         blocking(move || {
-            let file = Arc::new(begin(&unfinished).map_err(failure)?);
-            Ok(Box::new(FolderUpload { file, unfinished, path, len: 0 }) as Box<dyn StoreUpload>)
+            let file = Arc::new(begin(&unfinished, mode).map_err(failure)?);
+            Ok(Box::new(FolderUpload { file, unfinished, path, len: 0, mode })
+                as Box<dyn StoreUpload>)
         })
     }
 }
@@ -130,6 +140,7 @@ struct FolderUpload {
     unfinished: PathBuf,
     path: PathBuf,
     len: u64,
+    mode: u32,
 }
 
 impl StoreUpload for FolderUpload {
@@ -141,7 +152,9 @@ impl StoreUpload for FolderUpload {
     }
 
     fn complete(self: Box<Self>) -> StoreCall<'static, ()> {
-        blocking(move || finish(&self.file, &self.unfinished, &self.path, true).map_err(failure))
+        blocking(move || {
+            finish(&self.file, &self.unfinished, &self.path, true, self.mode).map_err(failure)
+        })
     }
 
     fn abort(self: Box<Self>) -> StoreCall<'static, ()> {
@@ -159,16 +172,22 @@ fn blocking<T: Send + 'static>(
     })
 }
 
-fn begin(unfinished: &Path) -> io::Result<File> {
-    make_folder_of(unfinished, store_owner(unfinished)?)?;
-    OpenOptions::new().write(true).create_new(true).mode(0o600).open(unfinished)
+fn begin(unfinished: &Path, mode: u32) -> io::Result<File> {
+    make_folder_of(unfinished, store_owner(unfinished)?, mode)?;
+    OpenOptions::new().write(true).create_new(true).mode(mode & 0o666).open(unfinished)
 }
 
-fn finish(file: &File, unfinished: &Path, path: &Path, replaces: bool) -> io::Result<()> {
+fn finish(
+    file: &File,
+    unfinished: &Path,
+    path: &Path,
+    replaces: bool,
+    mode: u32,
+) -> io::Result<()> {
     let owner = store_owner(unfinished)?;
     give_to(owner, file)?;
     file.sync_all()?;
-    let folder = make_folder_of(path, owner)?;
+    let folder = make_folder_of(path, owner, mode)?;
     if replaces {
         fs::rename(unfinished, path)?;
         return sync_folder(folder);
@@ -208,11 +227,11 @@ fn give_to(owner: Option<Owner>, file: &File) -> io::Result<()> {
 }
 
 /// Makes the folders above a path durably, and returns the innermost.
-fn make_folder_of(path: &Path, owner: Option<Owner>) -> io::Result<&Path> {
+fn make_folder_of(path: &Path, owner: Option<Owner>, mode: u32) -> io::Result<&Path> {
     let folder = folder_of(path);
     if !folder.try_exists()? {
-        let outer = make_folder_of(folder, owner)?;
-        match DirBuilder::new().mode(0o700).create(folder) {
+        let outer = make_folder_of(folder, owner, mode)?;
+        match DirBuilder::new().mode(mode).create(folder) {
             Ok(()) => {
                 // The store's owner could have put a link in the folder's place.
                 let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;

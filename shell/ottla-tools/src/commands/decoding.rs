@@ -10,10 +10,11 @@ use bytes::Bytes;
 use clap::ValueEnum;
 use ottla_client::{Client, ConsumedRecord};
 use ottla_env::os::OsEnv;
+use ottla_schema::framing::{self, RecordPart, SchemaIdentifier};
 use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
-use ottla_schema::{JsonStyle, ParsedSchema, PayloadError, TypedJson, framing};
+use ottla_schema::{JsonStyle, ParsedSchema, TypedJson};
 
-use super::registry::{FetchedSchema, RegistryClient, escaped};
+use super::registry::{FetchedSchema, RegistryClient, schema_route};
 use super::{CommandResult, Failure};
 use crate::output;
 
@@ -108,49 +109,33 @@ impl RecordDecoder {
     ) -> CommandResult<[Option<DecodedPart>; 2]> {
         let key = record.key.as_ref().filter(|_| wanted[0]);
         let value = record.value.as_ref().filter(|_| wanted[1]);
-        let key = self.part(record, "key", framing::KEY_HEADER, key).await?;
-        Ok([key, self.part(record, "value", framing::VALUE_HEADER, value).await?])
+        let key = self.part(record, RecordPart::Key, key).await?;
+        Ok([key, self.part(record, RecordPart::Value, value).await?])
     }
 
     async fn part(
         &mut self,
         record: &ConsumedRecord,
-        name: &str,
-        header: &str,
+        part: RecordPart,
         bytes: Option<&Bytes>,
     ) -> CommandResult<Option<DecodedPart>> {
         let Some(bytes) = bytes else { return Ok(None) };
-        let header = record
-            .headers
-            .iter()
-            .rfind(|(key, _)| &**key == header)
-            .and_then(|(_, value)| framing::header_guid(value.as_ref()?));
-        let (mark, rest) = match (header, framing::schema_id(bytes)) {
-            (Some((guid, rest)), _) => {
-                (SchemaIdLocation::Guid(ottla_schema::registry::SchemaGuid(guid).to_string()), rest)
+        let headers =
+            record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
+        let Some(framed) = framing::unframe(part, bytes, headers) else { return Ok(None) };
+        let mark = match framed.identifier {
+            SchemaIdentifier::Id(id) => SchemaIdLocation::Id(id),
+            SchemaIdentifier::Guid(guid) => {
+                SchemaIdLocation::Guid(ottla_schema::registry::SchemaGuid(guid).to_string())
             }
-            (None, Some((id @ 1.., rest))) => (SchemaIdLocation::Id(id), rest),
-            _ => return Ok(None),
         };
-        let route = match &mark {
-            // Each schema context of the registry has its own ids. The topic and the subject tell the registry which context is
-            // meant.
-            SchemaIdLocation::Id(id) => {
-                let topic = escaped(&record.topic);
-                format!("/schemas/ids/{id}?subject={topic}-{name}&topic={topic}")
-            }
-            SchemaIdLocation::Guid(guid) => format!("/schemas/guids/{guid}"),
-        };
+        let name = part.name();
+        let route = schema_route(&record.topic, part, framed.identifier);
         self.fetch(&route).await?;
         let Some(Some(schema)) = self.schemas.get(&route) else { return Ok(None) };
-        let json: Result<_, PayloadError> =
-            framing::message_path(schema.format(), rest).and_then(|(path, payload)| {
-                schema.to_typed_json(
-                    self.style,
-                    &path,
-                    if header.is_some() { bytes } else { payload },
-                )
-            });
+        let json = framed
+            .split(schema.format())
+            .and_then(|(path, payload)| schema.to_typed_json(self.style, &path, payload));
         if let Err(error) = &json {
             self.warn(&format!(
                 "the {name} at {}/{}@{} stays as it is: {error}",

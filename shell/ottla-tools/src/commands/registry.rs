@@ -16,13 +16,16 @@ use super::{CommandResult, Failure};
 mod access;
 mod exchange;
 mod locate;
+mod lookup;
 
 pub use access::LocalRegistry;
 pub(super) use access::{RegistryClient, checked_url};
+pub use lookup::SchemaLookup;
+pub(super) use lookup::schema_route;
 
 /// The address of the schema registry.
 #[derive(Debug, Clone, Default, Args)]
-pub(super) struct RegistryFlags {
+pub struct RegistryFlags {
     /// URL of the schema registry; several are separated by commas. By default OTTLA_REGISTRY, that of the profile,
     /// schema.registry.url of --command-config, or the one that the brokers name.
     #[arg(long, value_name = "URL")]
@@ -137,6 +140,14 @@ impl RegistryClient {
 
     /// Fetches all that a schema refers to, and parses it.
     pub(super) async fn parsed(&self, schema: &FetchedSchema) -> CommandResult<ParsedSchema> {
+        self.try_parse(schema).await?.map_err(Failure::Other)
+    }
+
+    /// The inner error lies in the schema itself, so a retry does not help.
+    async fn try_parse(
+        &self,
+        schema: &FetchedSchema,
+    ) -> CommandResult<Result<ParsedSchema, String>> {
         let mut texts = Vec::new();
         // Each reference is visited twice: first to fetch it, and again, with its text, after its own references.
         let mut pending: Vec<_> =
@@ -147,7 +158,7 @@ impl RegistryClient {
                 texts.push((reference.name, text));
             } else if fetched.insert(reference.clone()) {
                 if fetched.len() > MAX_REFERENCES {
-                    return Err(Failure::Other(format!(
+                    return Ok(Err(format!(
                         "the schema has more than {MAX_REFERENCES} references"
                     )));
                 }
@@ -164,13 +175,13 @@ impl RegistryClient {
                 pending.extend(further);
             }
         }
-        let unknown =
-            || Failure::Other(format!("the schema type {} is not supported", schema.type_name()));
-        let format = SchemaFormat::from_name(schema.type_name()).ok_or_else(unknown)?;
+        let Some(format) = SchemaFormat::from_name(schema.type_name()) else {
+            return Ok(Err(format!("the schema type {} is not supported", schema.type_name())));
+        };
         let texts: Vec<(&str, &str)> =
             texts.iter().map(|(name, text): &(String, String)| (&**name, &**text)).collect();
-        ParsedSchema::parse(format, &schema.schema, &texts)
-            .map_err(|error| Failure::Other(format!("invalid {format} schema: {error}")))
+        Ok(ParsedSchema::parse(format, &schema.schema, &texts)
+            .map_err(|error| format!("invalid {format} schema: {error}")))
     }
 }
 

@@ -176,7 +176,7 @@ impl RestoreBackup {
 }
 
 /// Parses a duration, which must have a unit. A plain number might be meant as days, and would delete all restore points but one.
-fn span(text: &str) -> Result<Duration, String> {
+pub(crate) fn span(text: &str) -> Result<Duration, String> {
     if text.parse::<f64>().is_ok() {
         return Err(format!("name the unit, as in {text}m or {text}d"));
     }

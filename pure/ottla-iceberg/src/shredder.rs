@@ -1,0 +1,380 @@
+//! Splits a nested value into Parquet's columns, while its schema walks over it.
+//!
+//! Each value has a definition level, which counts the optional and repeated fields above it that are present. Its repetition level is
+//! the depth of the list in which it begins a new element, or 0 if it begins a row. A null or an empty list adds levels to each leaf below it.
+
+use std::ops::Range;
+
+use ottla_schema::{
+    JsonStyle, JsonVisitor, ParsedSchema, PayloadError, ScalarValue, SchemaFormat, ValueStep,
+    ValueVisitor,
+};
+
+use crate::evolution::{FieldType, MappedField, ValueMapping};
+use crate::leaf::LeafBuffer;
+use crate::schema::{Column, ColumnType, DECIMAL_DIGITS, KAFKA_LEAVES, Primitive, TableSchema};
+
+/// The leaves and levels for one schema of records, in one schema of the table.
+pub(crate) struct ShreddingPlan {
+    root: PlanNode,
+    is_record: bool,
+}
+
+struct PlanNode {
+    kind: NodeKind,
+    leaves: Range<usize>,
+    /// The definition level of a value that is not null.
+    definition: i16,
+    /// The number of lists and maps above it.
+    depth: i16,
+}
+
+enum NodeKind {
+    Primitive(Primitive),
+    Json,
+    /// `other_leaves` belong to fields of other schemas.
+    Struct {
+        members: Vec<(String, PlanNode)>,
+        other_leaves: Vec<usize>,
+    },
+    List(Box<PlanNode>),
+    /// The first leaf has the keys.
+    Map(Box<PlanNode>),
+}
+
+impl ShreddingPlan {
+    pub(crate) fn new(mapping: &ValueMapping, schema: &TableSchema) -> ShreddingPlan {
+        let count = schema.fields.iter().map(|column| column.of.leaf_count()).sum();
+        let kind = NodeKind::of_struct(&mapping.fields, &schema.fields, 0, 0, 0);
+        ShreddingPlan {
+            root: PlanNode { kind, leaves: KAFKA_LEAVES..count, definition: 0, depth: 0 },
+            is_record: mapping.is_record,
+        }
+    }
+
+    /// Adds one row to each leaf after Kafka's own. After an error, the leaves may have a part of it.
+    pub(crate) fn shred(
+        &self,
+        schema: &ParsedSchema,
+        path: &[i32],
+        payload: &[u8],
+        leaves: &mut [LeafBuffer],
+    ) -> Result<(), PayloadError> {
+        let mut shredder = Shredder {
+            leaves,
+            format: schema.format(),
+            payload_bytes: payload.len(),
+            open: Vec::new(),
+            next: Some((&self.root, 0)),
+            json: None,
+            nulls: 0,
+        };
+        if self.is_record {
+            return schema.walk(path, payload, &mut shredder);
+        }
+        shredder.visit(ValueStep::BeginObject)?;
+        shredder.member("value")?;
+        schema.walk(path, payload, &mut shredder)?;
+        shredder.visit(ValueStep::EndObject)
+    }
+}
+
+impl PlanNode {
+    fn new(
+        field: &FieldType,
+        column: &ColumnType,
+        first_leaf: usize,
+        definition: i16,
+        depth: i16,
+    ) -> PlanNode {
+        let repeated = |field, column, first_leaf| {
+            Box::new(PlanNode::new(field, column, first_leaf, definition + 2, depth + 1))
+        };
+        let kind = match (field, column) {
+            (FieldType::Primitive(of), _) => NodeKind::Primitive(*of),
+            (FieldType::Json, _) => NodeKind::Json,
+            (FieldType::Struct(fields), ColumnType::Struct { fields: columns }) => {
+                NodeKind::of_struct(fields, columns, first_leaf, definition, depth)
+            }
+            (FieldType::List(field), ColumnType::List { element, .. }) => {
+                NodeKind::List(repeated(field, element, first_leaf))
+            }
+            (FieldType::Map(field), ColumnType::Map { value, .. }) => {
+                NodeKind::Map(repeated(field, value, first_leaf + 1))
+            }
+            _ => unreachable!("a field is mapped to a column of its type"),
+        };
+        PlanNode { kind, leaves: first_leaf..first_leaf + column.leaf_count(), definition, depth }
+    }
+}
+
+impl NodeKind {
+    fn of_struct(
+        fields: &[MappedField],
+        columns: &[Column],
+        first_leaf: usize,
+        definition: i16,
+        depth: i16,
+    ) -> NodeKind {
+        let mut end = first_leaf;
+        let mut unused = Vec::from_iter(columns.iter().map(|column| {
+            let start = end;
+            end += column.of.leaf_count();
+            start..end
+        }));
+        let members = Vec::from_iter(fields.iter().map(|field| {
+            let leaves = std::mem::take(&mut unused[field.column]);
+            (
+                field.name.clone(),
+                PlanNode::new(
+                    &field.of,
+                    &columns[field.column].of,
+                    leaves.start,
+                    definition + 1,
+                    depth,
+                ),
+            )
+        }));
+        NodeKind::Struct {
+            members,
+            other_leaves: unused
+                .into_iter()
+                .flatten()
+                .filter(|leaf| *leaf >= KAFKA_LEAVES)
+                .collect(),
+        }
+    }
+}
+
+struct Shredder<'a> {
+    leaves: &'a mut [LeafBuffer],
+    format: SchemaFormat,
+    payload_bytes: usize,
+    open: Vec<OpenValue<'a>>,
+    /// The node and the repetition level of the next value, unless that is an element of a list.
+    next: Option<(&'a PlanNode, i16)>,
+    json: Option<OpenJson>,
+    nulls: usize,
+}
+
+/// A struct, a list or a map that has begun.
+struct OpenValue<'a> {
+    node: &'a PlanNode,
+    repetition: i16,
+    /// The number of its members or elements so far.
+    count: usize,
+}
+
+struct OpenJson {
+    visitor: JsonVisitor,
+    leaf: usize,
+    repetition: i16,
+    depth: usize,
+}
+
+impl ValueVisitor for Shredder<'_> {
+    fn visit(&mut self, step: ValueStep<'_>) -> Result<(), PayloadError> {
+        match step {
+            ValueStep::BeginBranch { is_optional: true, .. }
+            | ValueStep::EndBranch { is_optional: true } => Ok(()),
+            _ if self.json.is_some() => self.add_to_json(step),
+            ValueStep::Member { name, .. } => self.member(name),
+            ValueStep::EndObject | ValueStep::EndList => self.end(),
+            _ => self.begin(step),
+        }
+    }
+}
+
+impl<'a> Shredder<'a> {
+    fn begin(&mut self, step: ValueStep<'_>) -> Result<(), PayloadError> {
+        let (node, repetition) =
+            self.next.take().or_else(|| self.open.last_mut()?.next_element()).ok_or_else(misfit)?;
+        match (&node.kind, step) {
+            (_, ValueStep::Scalar(ScalarValue::Null)) => {
+                self.add_nulls(node.leaves.clone(), (node.definition - 1).max(0), repetition)
+            }
+            (NodeKind::Primitive(of), ValueStep::Scalar(value)) => {
+                add_scalar(&mut self.leaves[node.leaves.start], *of, value, repetition)
+                    .ok_or_else(misfit)
+            }
+            (NodeKind::Json, _) => {
+                let visitor = JsonVisitor::new(self.format, JsonStyle::Plain, self.payload_bytes);
+                self.json =
+                    Some(OpenJson { visitor, leaf: node.leaves.start, repetition, depth: 0 });
+                self.add_to_json(step)
+            }
+            (NodeKind::Struct { .. } | NodeKind::Map(_), ValueStep::BeginObject)
+            | (NodeKind::List(_), ValueStep::BeginList) => {
+                self.open.push(OpenValue { node, repetition, count: 0 });
+                Ok(())
+            }
+            _ => Err(misfit()),
+        }
+    }
+
+    /// Members come in the order of the schema, but Protobuf leaves out those that are not set.
+    fn member(&mut self, name: &str) -> Result<(), PayloadError> {
+        let open = self.open.last_mut().ok_or_else(misfit)?;
+        let OpenValue { node, repetition, count } = *open;
+        let NodeKind::Struct { members, .. } = &node.kind else {
+            let (_, repetition) = self.next.insert(open.next_element().ok_or_else(misfit)?);
+            self.leaves[node.leaves.start].push_bytes(name.as_bytes(), *repetition);
+            return Ok(());
+        };
+        let rest = &members[count..];
+        let skipped = rest
+            .iter()
+            .position(|(own, _)| own == name)
+            .ok_or_else(|| PayloadError::new(format_args!("{name} has no column")))?;
+        open.count += skipped + 1;
+        self.next = Some((&rest[skipped].1, repetition));
+        rest[..skipped].iter().try_for_each(|(_, member)| {
+            self.add_nulls(member.leaves.clone(), node.definition, repetition)
+        })
+    }
+
+    fn end(&mut self) -> Result<(), PayloadError> {
+        let OpenValue { node, repetition, count } = self.open.pop().ok_or_else(misfit)?;
+        match &node.kind {
+            NodeKind::Struct { members, other_leaves } => {
+                let unset = members[count..].iter().flat_map(|(_, member)| member.leaves.clone());
+                self.add_nulls(
+                    unset.chain(other_leaves.iter().copied()),
+                    node.definition,
+                    repetition,
+                )
+            }
+            _ if count == 0 => self.add_nulls(node.leaves.clone(), node.definition, repetition),
+            // Some engines would fail every query of the column.
+            NodeKind::Map(_)
+                if count > 1 && self.leaves[node.leaves.start].has_duplicate(count) =>
+            {
+                Err(PayloadError::new("the map has a key twice"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn add_nulls(
+        &mut self,
+        leaves: impl Iterator<Item = usize>,
+        definition: i16,
+        repetition: i16,
+    ) -> Result<(), PayloadError> {
+        for leaf in leaves {
+            self.leaves[leaf].push_levels(definition, repetition);
+            self.nulls += 1;
+        }
+        if self.nulls > NULLS_MAX {
+            return Err(PayloadError::new(format_args!(
+                "the row would have more than {NULLS_MAX} nulls"
+            )));
+        }
+        Ok(())
+    }
+
+    fn add_to_json(&mut self, step: ValueStep<'_>) -> Result<(), PayloadError> {
+        let json = self.json.as_mut().ok_or_else(misfit)?;
+        json.visitor.visit(step)?;
+        match step {
+            ValueStep::BeginObject | ValueStep::BeginList | ValueStep::BeginBranch { .. } => {
+                json.depth += 1
+            }
+            ValueStep::EndObject | ValueStep::EndList | ValueStep::EndBranch { .. } => {
+                json.depth -= 1
+            }
+            ValueStep::Scalar(_) | ValueStep::Member { .. } => {}
+        }
+        if let Some(done) = self.json.take_if(|json| json.depth == 0) {
+            self.leaves[done.leaf].push_bytes(done.visitor.json.text.as_bytes(), done.repetition);
+        }
+        Ok(())
+    }
+}
+
+impl<'a> OpenValue<'a> {
+    fn next_element(&mut self) -> Option<(&'a PlanNode, i16)> {
+        let (NodeKind::List(element) | NodeKind::Map(element)) = &self.node.kind else {
+            return None;
+        };
+        self.count += 1;
+        Some((element, if self.count == 1 { self.repetition } else { element.depth }))
+    }
+}
+
+/// `None` if the value does not fit.
+fn add_scalar(
+    leaf: &mut LeafBuffer,
+    of: Primitive,
+    value: ScalarValue<'_>,
+    repetition: i16,
+) -> Option<()> {
+    match (of, value) {
+        (Primitive::String, ScalarValue::Text(text) | ScalarValue::Symbol(text)) => {
+            leaf.push_bytes(text.as_bytes(), repetition)
+        }
+        // These are an enum's number without a symbol, and a decimal with too many digits.
+        (Primitive::String, ScalarValue::Int(_) | ScalarValue::Decimal { .. }) => {
+            let mut visitor = JsonVisitor::new(SchemaFormat::Avro, JsonStyle::Plain, 0);
+            visitor.visit(ValueStep::Scalar(value)).ok()?;
+            leaf.push_bytes(visitor.json.text.trim_matches('"').as_bytes(), repetition);
+        }
+        (Primitive::Binary, ScalarValue::Bytes(bytes)) => leaf.push_bytes(bytes, repetition),
+        (Primitive::Decimal { .. }, _) => {
+            leaf.push_bytes(&unscaled(value)?.to_be_bytes(), repetition)
+        }
+        _ => leaf.push_number(number(of, value)?, repetition),
+    }
+    Some(())
+}
+
+fn number(of: Primitive, value: ScalarValue<'_>) -> Option<i64> {
+    const MICROS_PER_DAY: i64 = 86_400_000_000;
+    let micros = |count: i128, unit_nanos: i64| match unit_nanos {
+        1 => i64::try_from(count.div_euclid(1000)).ok(),
+        _ => i64::try_from(count).ok()?.checked_mul(unit_nanos / 1000),
+    };
+    match (of, value) {
+        (Primitive::Boolean, ScalarValue::Boolean(value)) => Some(value.into()),
+        (Primitive::Long, ScalarValue::Int(number)) => Some(number),
+        (Primitive::Long, ScalarValue::Long(number)) => number.try_into().ok(),
+        (Primitive::Float, ScalarValue::Float(number)) => Some(number.to_bits().into()),
+        (Primitive::Double, ScalarValue::Double(number)) => Some(number.to_bits().cast_signed()),
+        (Primitive::Date, ScalarValue::Time { count, .. }) => {
+            i32::try_from(count).ok().map(i64::from)
+        }
+        (Primitive::Time, ScalarValue::Time { count, unit_nanos, .. }) => {
+            micros(count, unit_nanos).filter(|micros| (0..MICROS_PER_DAY).contains(micros))
+        }
+        (
+            Primitive::Timestamp | Primitive::Timestamptz,
+            ScalarValue::Time { count, unit_nanos, .. },
+        ) => micros(count, unit_nanos).filter(|micros| *micros >= TIMESTAMP_MICROS_MIN),
+        _ => None,
+    }
+}
+
+fn unscaled(value: ScalarValue<'_>) -> Option<i128> {
+    const END: u128 = 10_u128.pow(DECIMAL_DIGITS as u32);
+    let number = match value {
+        ScalarValue::Long(number) | ScalarValue::Duration { nanos: number } => number,
+        ScalarValue::Decimal { unscaled, .. } => {
+            let sign = -i128::from(unscaled.first().is_some_and(|byte| *byte >= 0x80));
+            unscaled
+                .iter()
+                .try_fold(sign, |high, byte| Some(high.checked_mul(256)? | i128::from(*byte)))?
+        }
+        _ => return None,
+    };
+    (number.unsigned_abs() < END).then_some(number)
+}
+
+#[cold]
+fn misfit() -> PayloadError {
+    PayloadError::new("the value is outside the range of its column's type")
+}
+
+/// One byte of a payload can stand for a null in thousands of leaves.
+const NULLS_MAX: usize = 8_000_000;
+/// DuckDB cannot show an earlier time, and fails the query.
+const TIMESTAMP_MICROS_MIN: i64 = -9_223_372_022_400_000_000;

@@ -1,0 +1,132 @@
+//! Decides which files are merged, which snapshots expire, and which objects may be deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use crate::manifest::DataFile;
+use crate::metadata::TableMetadata;
+use crate::names;
+
+/// A snapshot expires this long after the next one has replaced it. A query may take as long.
+pub const RETENTION_MS: i64 = 3_600_000;
+
+/// The most rows of one file, in a table with so many rows. Readers skip whole files, so no file may be a large part of its table.
+pub fn file_rows_max(table_rows: i64) -> i64 {
+    (table_rows / 40).max(2000)
+}
+
+/// The files that should become one. They are neighbours, so that the new file covers a short time too.
+///
+/// Ten files are merged once none of them has a third of their rows. Fewer are merged if the next would not fit beside them. So a row
+/// is rewritten only a few times, while its file grows tenfold.
+pub fn next_merge(files: &[DataFile], table_rows: i64) -> Option<Range<usize>> {
+    let rows_max = file_rows_max(table_rows).min(MERGED_ROWS_MAX);
+    (0..files.len()).find_map(|start| {
+        let schema = names::schema_of(&files[start].name);
+        let mut rows = 0;
+        let mut bytes = 0;
+        let mut largest = 0;
+        let mut end = start;
+        for file in files[start..].iter().take(MERGED_FILES_MAX) {
+            if rows + file.rows > rows_max
+                || bytes + file.bytes > MERGED_BYTES_MAX
+                || names::schema_of(&file.name) != schema
+            {
+                // The limit grows with the table. Without the second condition, a full file would swallow each new one.
+                let is_worth_it = 4 * largest <= 3 * rows
+                    || files.len() - end >= MERGED_FILES_MAX && 4 * file.rows >= largest;
+                return (end - start > 1 && is_worth_it).then_some(start..end);
+            }
+            rows += file.rows;
+            bytes += file.bytes;
+            largest = largest.max(file.rows);
+            end += 1;
+        }
+        let is_old = files.len() - end >= 3 * MERGED_FILES_MAX;
+        (end - start == MERGED_FILES_MAX && (3 * largest <= rows || is_old)).then_some(start..end)
+    })
+}
+
+impl TableMetadata {
+    pub(crate) fn expire_snapshots(&mut self, now_ms: i64) {
+        let replaced = self
+            .snapshots
+            .iter()
+            .skip(1)
+            .take_while(|next| now_ms.saturating_sub(next.timestamp_ms) > RETENTION_MS)
+            .count();
+        self.snapshots.drain(..replaced.max(self.snapshots.len().saturating_sub(SNAPSHOTS_MAX)));
+        self.schemas.retain(|schema| {
+            self.snapshots.iter().any(|snapshot| snapshot.schema_id == schema.schema_id)
+        });
+    }
+
+    /// Whether a table without new rows needs a last commit, which leaves only its current snapshot.
+    pub fn has_only_expired_history(&self, now_ms: i64) -> bool {
+        const CLOCK_MARGIN_MS: i64 = 60_000;
+        matches!(&self.snapshots[..], [_, .., current] if now_ms.saturating_sub(current.timestamp_ms) > RETENTION_MS + CLOCK_MARGIN_MS)
+    }
+
+    /// The oldest version that a reader may still use. `written_ms` has the time of each version, by the store's clock.
+    ///
+    /// A reader takes the version from the hint, which may be one behind after a crash. So the version before the one that was current
+    /// an hour ago must stay. The hour ends at this version's own time, so that a writer with a wrong clock deletes nothing early.
+    pub fn oldest_needed_version(&self, written_ms: &BTreeMap<i64, i64>) -> Option<i64> {
+        let now_ms = written_ms.get(&self.version)?;
+        let (current_then, _) =
+            written_ms.iter().take_while(|(_, ms)| now_ms - **ms > RETENTION_MS).last()?;
+        let second_snapshot =
+            self.snapshots.get(1).map_or(i64::MAX, |snapshot| snapshot.sequence_number);
+        Some(second_snapshot.min(*current_then) - 1)
+            .filter(|version| written_ms.contains_key(version))
+    }
+}
+
+/// Whether no version from `oldest` on can name this data file or manifest. `live` has the objects of that version's current snapshot.
+///
+/// A commit keeps some files of the version before it, and adds only files with its own number. So an older file that one version lacks
+/// never comes back, also if a writer that has lost a race is still uploading it.
+pub fn is_unused(name: &str, oldest: i64, live: &BTreeSet<String>) -> bool {
+    names::written_for(name).is_some_and(|version| version <= oldest) && !live.contains(name)
+}
+
+const MERGED_FILES_MAX: usize = 10;
+/// The files of one merge have at most so many bytes.
+pub const MERGED_BYTES_MAX: i64 = 16 << 20;
+const MERGED_ROWS_MAX: i64 = 400_000;
+/// Each version repeats its snapshots. Those that expire early keep their files for the whole hour.
+const SNAPSHOTS_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ten_thousand_commits_leave_few_files_and_rewrite_each_row_a_few_times() {
+        let loads: [fn(i64) -> i64; 6] = [
+            |_| 1,
+            |_| 7,
+            |_| 500,
+            |at| 1 + at * 7919 % 300,
+            |at| if at % 9 == 0 { 2000 } else { 1 },
+            |at| 1 + 20_000 / (at + 10),
+        ];
+        for (load, rows_of) in loads.into_iter().enumerate() {
+            let file = |rows| DataFile { rows, bytes: 3000 + 20 * rows, ..DataFile::default() };
+            let mut files = Vec::new();
+            let mut total = 0;
+            let mut rewritten = 0;
+            for commit in 0..10_000 {
+                files.push(file(rows_of(commit)));
+                total += rows_of(commit);
+                if let Some(run) = next_merge(&files, total) {
+                    let rows = files[run.clone()].iter().map(|file| file.rows).sum();
+                    files.splice(run, [file(rows)]);
+                    rewritten += rows;
+                }
+                assert!(files.len() <= 100, "load {load}, commit {commit}");
+            }
+            assert!(rewritten <= 7 * total, "load {load}: {rewritten} of {total}");
+        }
+    }
+}

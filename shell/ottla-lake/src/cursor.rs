@@ -1,0 +1,188 @@
+//! Takes the fetched batches of one partition. It does no I/O.
+//!
+//! After a restore or an unclean election, other records may have the offsets that the table has copied (ADR 63). So whenever the log
+//! may have changed unnoticed, the next fetch begins at the last record that was read, and compares its fingerprint.
+
+use std::ops::Range;
+
+use ottla_client::copying::committed::{AbortFilter, UNPACKED_BYTES_MAX, next_entry};
+use ottla_env::MonoTime;
+use ottla_iceberg::pending::PendingRecords;
+use ottla_iceberg::position::{PartitionPosition, TopicPosition};
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::records::{BatchError, BatchHeader, RecordRef, legacy, records};
+
+#[derive(Default)]
+pub(crate) struct PartitionCursor {
+    /// The leader has accepted the position in the last poll, and no fetch has failed since.
+    pub(crate) is_available: bool,
+    pub(crate) last_stable_offset: i64,
+    pub(crate) high_watermark: i64,
+    /// The first high watermark that was seen.
+    pub(crate) target: Option<i64>,
+    pub(crate) is_verified: bool,
+    pub(crate) was_ever_verified: bool,
+    /// The timestamp of the last record that was read.
+    pub(crate) timestamp: i64,
+    /// Since when the leader has rejected the position.
+    pub(crate) rejected_since: Option<MonoTime>,
+}
+
+/// Decides whether offsets without a record are a loss.
+#[derive(Clone, Copy)]
+pub(crate) struct GapRule {
+    /// `delete.retention.ms`, if the topic is compacted.
+    pub(crate) tombstone_life_ms: Option<i64>,
+    /// The time since the reader was last caught up.
+    pub(crate) behind_ms: i64,
+}
+
+pub(crate) enum ReadFault {
+    Damaged(BatchError),
+    /// The log has another record at this offset than the table has read.
+    OtherRecord(i64),
+}
+
+/// Takes one partition's part of a response.
+pub(crate) struct BatchReader<'a> {
+    pub(crate) index: usize,
+    pub(crate) cursor: &'a mut PartitionCursor,
+    pub(crate) topic: &'a mut TopicPosition,
+    pub(crate) pending: &'a mut PendingRecords,
+    pub(crate) gaps: GapRule,
+}
+
+impl PartitionCursor {
+    pub(crate) fn needs_fetch(&self, position: &PartitionPosition) -> bool {
+        self.is_available && (position.offset < self.last_stable_offset || !self.was_ever_verified)
+    }
+
+    pub(crate) fn fetch_offset(&self, position: &PartitionPosition) -> i64 {
+        match position.last_record {
+            Some((offset, _)) if !self.is_verified => offset,
+            _ => position.offset,
+        }
+    }
+
+    pub(crate) fn accept_poll(&mut self, position: &PartitionPosition, answer: &PartitionData) {
+        self.is_verified &= position.offset < self.last_stable_offset;
+        self.is_available = true;
+        self.rejected_since = None;
+        self.last_stable_offset = answer.last_stable_offset;
+        self.high_watermark = answer.high_watermark;
+        self.target.get_or_insert(answer.high_watermark);
+        if position.last_record.is_none_or(|(offset, _)| offset < answer.log_start_offset) {
+            self.set_verified();
+        }
+    }
+
+    pub(crate) fn set_unavailable(&mut self) {
+        self.is_available = false;
+        self.is_verified = false;
+    }
+
+    pub(crate) fn set_verified(&mut self) {
+        self.is_verified = true;
+        self.was_ever_verified = true;
+    }
+}
+
+impl GapRule {
+    /// Compaction may remove a replaced value at any time, and the current state stays right. But a removed tombstone would leave
+    /// its key alive in the table. Without compaction, a gap is a loss unless the topic may have had it before the table began.
+    fn is_loss(self, gap: &Range<i64>, first_end: i64) -> bool {
+        /// With a tiny `delete.retention.ms`, the first copy would otherwise report each old gap.
+        const FIRST_COPY_MS: i64 = 60_000;
+        let is_new = gap.end > first_end;
+        self.tombstone_life_ms.map_or(is_new, |life_ms| {
+            self.behind_ms > life_ms && (is_new || self.behind_ms > FIRST_COPY_MS)
+        })
+    }
+}
+
+impl BatchReader<'_> {
+    /// Takes whole batches, until the pending records have `bytes_max`.
+    pub(crate) fn take(
+        &mut self,
+        answer: &PartitionData,
+        bytes_max: usize,
+    ) -> Result<(), ReadFault> {
+        let mut aborts = AbortFilter::new(answer);
+        let mut rest = answer.records.clone().unwrap_or_default();
+        while self.pending.memory_bytes() < bytes_max
+            && let Some(entry) = next_entry(&mut rest)?
+        {
+            if legacy::is_legacy(&entry) {
+                for message in legacy::messages(&entry, UNPACKED_BYTES_MAX)? {
+                    let record = RecordRef::of_legacy(
+                        message.offset,
+                        message.timestamp,
+                        message.key.as_deref(),
+                        message.value.as_deref(),
+                    );
+                    self.take_record(&record, true, true)?;
+                }
+            } else {
+                let header = BatchHeader::parse(&entry)?;
+                header.verify_crc(&entry)?;
+                let is_committed = aborts.is_committed_data(&header, &entry)?;
+                let mut all = records(&header, &entry, UNPACKED_BYTES_MAX)?;
+                let mut left = header.records_count;
+                while let Some(record) = all.next_ref() {
+                    left -= 1;
+                    self.take_record(&record?, is_committed, left == 0)?;
+                }
+                self.skip_to(header.next_offset());
+                let position = &mut self.topic.partitions[self.index];
+                if position.offset == header.next_offset() {
+                    position.epoch = header.partition_leader_epoch;
+                }
+            }
+            self.cursor.set_verified();
+        }
+        Ok(())
+    }
+
+    fn take_record(
+        &mut self,
+        record: &RecordRef<'_>,
+        is_committed: bool,
+        ends_batch: bool,
+    ) -> Result<(), ReadFault> {
+        let position = &self.topic.partitions[self.index];
+        if record.offset < position.offset {
+            let differs = position.last_record.is_some_and(|(offset, fingerprint)| {
+                offset == record.offset && fingerprint != record.fingerprint().0
+            });
+            return if differs { Err(ReadFault::OtherRecord(record.offset)) } else { Ok(()) };
+        }
+        self.skip_to(record.offset);
+        if is_committed {
+            self.pending.push(self.index as i32, record);
+        }
+        let position = &mut self.topic.partitions[self.index];
+        position.offset = record.offset.saturating_add(1);
+        if ends_batch {
+            position.last_record = Some((record.offset, record.fingerprint().0));
+            self.cursor.timestamp = record.timestamp;
+        }
+        Ok(())
+    }
+
+    /// Moves past offsets that have no record.
+    pub(crate) fn skip_to(&mut self, end: i64) {
+        let position = &mut self.topic.partitions[self.index];
+        if end > position.offset {
+            let gap = std::mem::replace(&mut position.offset, end)..end;
+            if self.gaps.is_loss(&gap, position.first_end) {
+                self.topic.add_loss(self.index as i32, gap);
+            }
+        }
+    }
+}
+
+impl From<BatchError> for ReadFault {
+    fn from(error: BatchError) -> ReadFault {
+        ReadFault::Damaged(error)
+    }
+}

@@ -1,0 +1,120 @@
+//! The progress of each table in this run, for the terminal, the exit code and the metrics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_prometheus::{PageText, describe, series};
+use ottla_protocol::Str;
+use parking_lot::Mutex;
+
+use crate::error::LakeError;
+
+/// Clones share their state.
+#[derive(Clone, Default)]
+pub struct LakeProgress(Arc<Mutex<BTreeMap<Str, TableProgress>>>);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TableProgress {
+    /// The rows that this run has committed, and those of them with a `kafka_error`.
+    pub added_rows: u64,
+    pub error_rows: u64,
+    /// The offsets that the table has lost during this run.
+    pub lost_offsets: u64,
+    /// The rows of the whole table. `None` until it is known to exist.
+    pub rows: Option<i64>,
+    /// What the table waits for.
+    pub pause: Option<String>,
+    /// Why the table has stopped.
+    pub failure: Option<LakeError>,
+    /// Why files cannot be merged, and why they cannot be deleted.
+    pub upkeep_failures: [Option<LakeError>; 2],
+    pub(crate) has_ended: bool,
+    /// These three are sums of an offset of each partition.
+    pub(crate) committed_offsets: Option<i64>,
+    pub(crate) read_offsets: i64,
+    pub(crate) end_offsets: Option<i64>,
+    /// The table has all records that were committed before this time.
+    pub(crate) complete_ms: Option<i64>,
+}
+
+impl TableProgress {
+    /// The offsets that are not in the table yet.
+    pub fn lag(&self) -> Option<u64> {
+        Some((self.end_offsets? - self.committed_offsets?).max(0).cast_unsigned())
+    }
+}
+
+impl LakeProgress {
+    pub fn tables(&self) -> BTreeMap<Str, TableProgress> {
+        self.0.lock().clone()
+    }
+
+    pub(crate) fn update<T>(&self, topic: &Str, change: impl FnOnce(&mut TableProgress) -> T) -> T {
+        change(self.0.lock().entry(topic.clone()).or_default())
+    }
+
+    pub(crate) fn table_count(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    /// Logs when a pause begins, and when it ends.
+    pub(crate) fn set_pause(&self, topic: &Str, cause: Option<String>) {
+        match (
+            self.update(topic, |table| std::mem::replace(&mut table.pause, cause.clone())),
+            cause,
+        ) {
+            (None, Some(cause)) => tracing::warn!("the table of {topic} waits: {cause}"),
+            (Some(_), None) => tracing::info!("the table of {topic} continues"),
+            _ => {}
+        }
+    }
+
+    /// A page in Prometheus' text format.
+    pub fn metrics(&self, now_ms: i64) -> String {
+        let tables = self.0.lock();
+        let mut page = Vec::new();
+        let mut add = |name: &str, help: &str, value: &dyn Fn(&TableProgress) -> Option<u64>| {
+            describe(
+                &mut page,
+                [PREFIX, name],
+                help,
+                Some(if name.ends_with("_total") { "counter" } else { "gauge" }),
+            );
+            for (topic, value) in
+                tables.iter().filter_map(|(topic, table)| Some((topic, value(table)?)))
+            {
+                series(&mut page, [PREFIX, name], [("topic", topic as &dyn PageText)], &value);
+            }
+        };
+        add("rows_total", "Rows that this process has committed.", &|table| Some(table.added_rows));
+        add("error_rows_total", "Those of them that have a kafka_error.", &|table| {
+            Some(table.error_rows)
+        });
+        add(
+            "lost_records_total",
+            "Offsets that the topic has removed before they were read.",
+            &|table| Some(table.lost_offsets),
+        );
+        add("lag_records", "Offsets that are not in the table yet.", &TableProgress::lag);
+        add(
+            "lag_seconds",
+            "Time since the table last had all committed records, or since its creation.",
+            &|table| Some((now_ms - table.complete_ms?).max(0).cast_unsigned() / 1000),
+        );
+        add(
+            "paused",
+            "1 while the table waits for the cluster, the registry or the store.",
+            &|table| Some(table.pause.is_some().into()),
+        );
+        add(
+            "failed",
+            "1 if the table has stopped, or cannot merge or delete its files.",
+            &|table| {
+                Some((table.failure.is_some() || table.upkeep_failures != [None, None]).into())
+            },
+        );
+        String::from_utf8_lossy(&page).into_owned()
+    }
+}
+
+const PREFIX: &str = "ottla_lake_";

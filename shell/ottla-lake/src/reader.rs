@@ -1,0 +1,497 @@
+//! Reads the committed records of one topic, with one fetch for each leader.
+//!
+//! A poll is a fetch of almost no bytes. It finds the end of each partition, and has the leader check the position and its epoch
+//! (KIP-320). The reads after it go up to these ends. A partition that fails waits for the next poll, and holds up no other.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_client::copying::description::{POLICY, TOPICS, describe};
+use ottla_client::copying::walk::{fetch_unthrottled_by_version, offsets};
+use ottla_client::{Error, Isolation, Lane, OffsetSpec, Target, TopicPartition};
+use ottla_env::{Env, MonoTime};
+use ottla_iceberg::pending::PendingRecords;
+use ottla_iceberg::position::{PartitionPosition, TopicPosition};
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::{ErrorCode, Str, Uuid};
+
+use crate::context::Lake;
+use crate::cursor::{BatchReader, GapRule, PartitionCursor, ReadFault};
+use crate::error::{LakeError, LakeResult};
+
+pub(crate) struct TopicReader<'a, E: Env> {
+    lake: &'a Lake<E>,
+    name: &'a Str,
+    id: Uuid,
+    /// The id and the epoch of each partition's leader.
+    leaders: Vec<(i32, i32)>,
+    cursors: Vec<PartitionCursor>,
+    /// The position after the pending records.
+    pub(crate) position: TopicPosition,
+    pub(crate) pending: PendingRecords,
+    /// `delete.retention.ms`, if the topic is compacted.
+    pub(crate) tombstone_life_ms: Option<i64>,
+    /// The first error of a partition since the last poll began.
+    pub(crate) obstacle: Option<Error>,
+    described_at: Option<MonoTime>,
+    missing_since: Option<MonoTime>,
+    polled_ms: i64,
+    read_at: MonoTime,
+    has_backlog: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FetchKind {
+    Poll,
+    Read,
+}
+
+impl<'a, E: Env> TopicReader<'a, E> {
+    /// A position without partitions is that of a new table.
+    pub(crate) fn new(lake: &'a Lake<E>, name: &'a Str, position: TopicPosition) -> Self {
+        TopicReader {
+            lake,
+            name,
+            id: Uuid::default(),
+            leaders: Vec::new(),
+            cursors: Vec::new(),
+            position,
+            pending: PendingRecords::default(),
+            tombstone_life_ms: None,
+            obstacle: None,
+            described_at: None,
+            missing_since: None,
+            polled_ms: 0,
+            read_at: lake.env.now(),
+            has_backlog: false,
+        }
+    }
+
+    pub(crate) async fn poll(&mut self) -> LakeResult {
+        self.obstacle = None;
+        self.polled_ms = self.lake.env.wall_ms();
+        self.cursors.iter_mut().for_each(|cursor| cursor.is_available = false);
+        self.find_leaders().await?;
+        self.read_settings().await?;
+        let mut rejected = Vec::new();
+        for (index, answer) in self.fetch(0..self.cursors.len(), FetchKind::Poll).await {
+            match answer {
+                Ok(answer) => {
+                    self.cursors[index].accept_poll(&self.position.partitions[index], &answer)
+                }
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                    rejected.push(index)
+                }
+                Err(error) => self.set_aside(index, error)?,
+            }
+        }
+        if !rejected.is_empty() {
+            self.explain_rejections(&rejected).await?;
+        }
+        self.note_if_caught_up();
+        Ok(())
+    }
+
+    /// Fetches once. In a backlog, only the partitions with the older records take part, so that all advance through time together.
+    pub(crate) async fn read(&mut self) -> LakeResult {
+        let env = &self.lake.env;
+        if env.now().since(self.read_at) > UNWATCHED_MAX {
+            // A record below the log start offset cannot be fetched, so the poll must decide again which can be compared.
+            self.cursors.iter_mut().for_each(|cursor| cursor.is_verified = false);
+            self.poll().await?;
+        }
+        let mut wanted = Vec::from_iter(self.unread_partitions());
+        wanted.sort_by_key(|index| self.cursors[*index].timestamp);
+        if self.has_backlog {
+            wanted.truncate(wanted.len().div_ceil(2));
+        }
+        let state = |reader: &Self| {
+            (
+                reader.position.offset_sum(),
+                reader.cursors.iter().filter(|cursor| cursor.is_verified).count(),
+            )
+        };
+        let before = state(self);
+        let answers = self.fetch(wanted.iter().copied(), FetchKind::Read).await;
+        let bytes: usize = answers
+            .iter()
+            .filter_map(|(_, answer)| Some(answer.as_ref().ok()?.records.as_ref()?.len()))
+            .sum();
+        let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes().max(1);
+        for (index, answer) in answers {
+            match answer {
+                Ok(answer) => self.take(index, &answer, bytes_max, bytes == 0)?,
+                Err(error) => self.set_aside(index, error)?,
+            }
+        }
+        if state(self) == before {
+            for index in wanted {
+                let doing = format!(
+                    "a read of {} at offset {}",
+                    self.partition(index),
+                    self.position.partitions[index].offset
+                );
+                self.set_aside(index, Error::Timeout { doing, after: FETCH_WAIT })?;
+            }
+        }
+        self.has_backlog = bytes >= PARTITION_BYTES as usize / 2;
+        self.read_at = env.now();
+        self.note_if_caught_up();
+        Ok(())
+    }
+
+    fn take(
+        &mut self,
+        index: usize,
+        answer: &PartitionData,
+        bytes_max: usize,
+        is_response_empty: bool,
+    ) -> LakeResult {
+        let gaps = GapRule {
+            tombstone_life_ms: self.tombstone_life_ms,
+            behind_ms: self.lake.env.wall_ms() - self.position.caught_up_ms,
+        };
+        let offset = self.position.partitions[index].offset;
+        let end = self.cursors[index].last_stable_offset.min(answer.last_stable_offset);
+        let mut batches = BatchReader {
+            index,
+            cursor: &mut self.cursors[index],
+            topic: &mut self.position,
+            pending: &mut self.pending,
+            gaps,
+        };
+        if is_response_empty && gaps.tombstone_life_ms.is_some() && end >= offset {
+            // Compaction has removed the last batches.
+            batches.skip_to(end);
+            batches.cursor.set_verified();
+        }
+        match batches.take(answer, bytes_max) {
+            Ok(()) => Ok(()),
+            Err(ReadFault::OtherRecord(at)) => Err(self.other_history(&format!(
+                "{} has another record at offset {at} than the table",
+                self.partition(index)
+            ))),
+            Err(ReadFault::Damaged(error)) => {
+                let doing = format!("read {} after offset {offset}", self.partition(index));
+                self.set_aside(
+                    index,
+                    Error::answer(
+                        ErrorCode::CorruptMessage.code(),
+                        doing,
+                        Some(&error.to_string()),
+                    ),
+                )
+            }
+        }
+    }
+
+    fn unread_partitions(&self) -> impl Iterator<Item = usize> {
+        (0..self.cursors.len())
+            .filter(|index| self.cursors[*index].needs_fetch(&self.position.partitions[*index]))
+    }
+
+    pub(crate) fn has_more(&self) -> bool {
+        self.unread_partitions().next().is_some()
+    }
+
+    /// Whether a leader has let this client read.
+    pub(crate) fn has_access(&self) -> bool {
+        self.cursors.iter().any(|cursor| cursor.target.is_some())
+    }
+
+    /// The first partition that is not read up to the end that it had at the start.
+    pub(crate) fn unfinished_partition(&self) -> Option<TopicPartition> {
+        let is_finished = |(cursor, position): (&PartitionCursor, &PartitionPosition)| {
+            cursor.was_ever_verified && cursor.target.is_some_and(|end| position.offset >= end)
+        };
+        self.cursors
+            .iter()
+            .zip(&self.position.partitions)
+            .position(|pair| !is_finished(pair))
+            .map(|index| self.partition(index))
+    }
+
+    /// The sum of the partitions' end offsets, as far as they are known.
+    pub(crate) fn end_offsets(&self) -> i64 {
+        self.cursors
+            .iter()
+            .zip(&self.position.partitions)
+            .map(|(cursor, position)| cursor.high_watermark.max(position.offset))
+            .sum()
+    }
+
+    fn note_if_caught_up(&mut self) {
+        if self.cursors.iter().all(|cursor| cursor.is_available) && !self.has_more() {
+            self.position.caught_up_ms = self.polled_ms;
+        }
+    }
+
+    async fn find_leaders(&mut self) -> LakeResult {
+        let now = self.lake.env.now();
+        let topic = match self.lake.client.topics(std::slice::from_ref(self.name), false).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
+            cluster => cluster?.topic(self.name).cloned(),
+        };
+        let known = self.position.partitions.len();
+        let fault = match topic {
+            None => LakeError::Refused(
+                "the topic has been deleted; its table stays as it is".to_owned(),
+            ),
+            Some(topic) if known > 0 && topic.id.to_string() != self.position.topic_id => self
+                .other_history(&format!(
+                    "the topic has the id {}, and the table is of {}",
+                    topic.id, self.position.topic_id
+                )),
+            Some(topic) if topic.partitions.len() < known => self
+                .other_history(&format!("the topic has fewer than the table's {known} partitions")),
+            Some(topic) => {
+                let count = topic.partitions.len();
+                if known == 0 {
+                    self.position = self.first_position(topic.id, count).await?;
+                }
+                self.missing_since = None;
+                self.id = topic.id;
+                self.leaders =
+                    topic.partitions.iter().map(|one| (one.leader, one.leader_epoch)).collect();
+                self.position.partitions.resize(count, PartitionPosition::at_start_of(0..0));
+                self.cursors.resize_with(count, PartitionCursor::default);
+                return Ok(());
+            }
+        };
+        // One broker's metadata may be out of date.
+        self.lake.client.forget(self.name);
+        if now.since(*self.missing_since.get_or_insert(now)) >= DOUBT {
+            return Err(fault);
+        }
+        Err(Error::answer(
+            ErrorCode::UnknownTopicId.code(),
+            "find the table's topic".to_owned(),
+            None,
+        )
+        .into())
+    }
+
+    async fn first_position(&self, id: Uuid, count: usize) -> LakeResult<TopicPosition> {
+        let all = Vec::from_iter(0..count);
+        let starts = self.list_offsets(&all, OffsetSpec::Earliest).await?;
+        let ends = self.list_offsets(&all, OffsetSpec::Latest).await?;
+        if let removed @ 1.. = starts.iter().sum::<i64>() {
+            tracing::warn!(
+                "the table of {} begins after {removed} offsets that the topic has already removed",
+                self.name
+            );
+        }
+        let partitions = starts
+            .into_iter()
+            .zip(ends)
+            .map(|(start, end)| PartitionPosition::at_start_of(start..end))
+            .collect();
+        Ok(TopicPosition {
+            topic_id: id.to_string(),
+            partitions,
+            caught_up_ms: self.polled_ms,
+            ..TopicPosition::default()
+        })
+    }
+
+    async fn read_settings(&mut self) -> LakeResult {
+        const LIFE: &str = "delete.retention.ms";
+        let now = self.lake.env.now();
+        if self.described_at.is_none_or(|at| now.since(at) > SETTINGS_EVERY) {
+            for settings in describe(
+                &self.lake.client,
+                TOPICS,
+                std::slice::from_ref(self.name),
+                Some(&[POLICY, LIFE]),
+            )
+            .await?
+            {
+                let settings = settings?;
+                let life_ms =
+                    settings.values.get(LIFE).and_then(|text| text.parse().ok()).unwrap_or(0);
+                self.tombstone_life_ms = settings.has_policy("compact").then_some(life_ms);
+            }
+            self.described_at = Some(now);
+        }
+        Ok(())
+    }
+
+    /// Retention has passed these positions, or the logs have lost records that the table has.
+    async fn explain_rejections(&mut self, rejected: &[usize]) -> LakeResult {
+        self.lake.client.forget(self.name);
+        let starts = self.list_offsets(rejected, OffsetSpec::Earliest).await?;
+        let now = self.lake.env.now();
+        for (index, start) in rejected.iter().copied().zip(starts) {
+            let position = self.position.partitions[index];
+            if position.offset < start {
+                self.position.add_loss(index as i32, position.offset..start);
+                self.position.partitions[index] =
+                    PartitionPosition::at_start_of(start..position.first_end);
+                continue;
+            }
+            // A leader that has been replaced has a short log too, until it is fenced.
+            let doubt =
+                if self.leaders[index].1 < position.epoch { OLD_LEADER_DOUBT } else { DOUBT };
+            let finding = format!(
+                "{} lacks records below offset {} that the table has",
+                self.partition(index),
+                position.offset
+            );
+            if now.since(*self.cursors[index].rejected_since.get_or_insert(now)) >= doubt {
+                return Err(self.other_history(&finding));
+            }
+            self.cursors[index].set_unavailable();
+            self.obstacle.get_or_insert(Error::Invalid(finding));
+        }
+        Ok(())
+    }
+
+    fn set_aside(&mut self, index: usize, error: Error) -> LakeResult {
+        self.cursors[index].set_unavailable();
+        self.lake.client.forget(self.name);
+        if !error.is_retriable() && error.code() != Some(ErrorCode::OffsetOutOfRange) {
+            return Err(error.into());
+        }
+        self.obstacle.get_or_insert(error);
+        Ok(())
+    }
+
+    fn other_history(&self, finding: &str) -> LakeError {
+        LakeError::Refused(format!(
+            "{finding}. So the topic was created again, restored or truncated, or this is another cluster. For a new table, move {}/{} away or choose another --to",
+            self.lake.store.url(),
+            self.name
+        ))
+    }
+
+    /// A position that the leader's epochs contradict counts as out of range.
+    async fn fetch(
+        &self,
+        partitions: impl Iterator<Item = usize>,
+        kind: FetchKind,
+    ) -> Vec<(usize, Result<PartitionData, Error>)> {
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+        partitions
+            .for_each(|index| by_leader.entry(self.leaders[index].0).or_default().push(index));
+        let max_bytes =
+            if kind == FetchKind::Poll { 1 } else { FETCH_BYTES / by_leader.len().max(1) as i32 };
+        let fetches = by_leader.into_iter().map(async |(leader, indexes)| {
+            let mut answers = Ok(BTreeMap::new());
+            if leader >= 0 {
+                let request = |version| self.request(&indexes, kind, max_bytes, version);
+                let response = fetch_unthrottled_by_version(
+                    &self.lake.client,
+                    (Target::Broker(leader), FETCH_LANE),
+                    true,
+                    request,
+                )
+                .await;
+                answers = response.and_then(|response| {
+                    Error::check(response.error_code, || format!("read {}", self.name), None)?;
+                    Ok(response
+                        .responses
+                        .into_iter()
+                        .flat_map(|topic| topic.partitions)
+                        .map(|one| (one.partition_index as usize, one))
+                        .collect())
+                });
+            }
+            Vec::from_iter(indexes.into_iter().map(|index| {
+                let failure = |code| {
+                    Err(Error::answer(code, format!("read {}", self.partition(index)), None))
+                };
+                let outcome = match answers.as_mut().map(|all| all.remove(&index)) {
+                    Err(error) => Err(error.clone()),
+                    Ok(None) => failure(ErrorCode::LeaderNotAvailable.code()),
+                    Ok(Some(answer)) if answer.error_code != 0 => failure(answer.error_code),
+                    Ok(Some(answer)) if answer.diverging_epoch.end_offset >= 0 => {
+                        failure(ErrorCode::OffsetOutOfRange.code())
+                    }
+                    Ok(Some(answer)) => Ok(answer),
+                };
+                (index, outcome)
+            }))
+        });
+        join_all(fetches).await.into_iter().flatten().collect()
+    }
+
+    fn request(
+        &self,
+        indexes: &[usize],
+        kind: FetchKind,
+        max_bytes: i32,
+        version: i16,
+    ) -> FetchRequest {
+        let is_poll = kind == FetchKind::Poll;
+        let partitions = indexes.iter().map(|index| {
+            let position = &self.position.partitions[*index];
+            FetchPartition {
+                partition: *index as i32,
+                current_leader_epoch: self.leaders[*index].1,
+                fetch_offset: if is_poll {
+                    position.offset
+                } else {
+                    self.cursors[*index].fetch_offset(position)
+                },
+                last_fetched_epoch: if version >= LAST_FETCHED_EPOCH_VERSION {
+                    position.epoch
+                } else {
+                    -1
+                },
+                partition_max_bytes: max_bytes.min(PARTITION_BYTES),
+                ..Default::default()
+            }
+        });
+        FetchRequest {
+            max_wait_ms: if is_poll { 0 } else { FETCH_WAIT.as_millis() as i32 },
+            min_bytes: 1,
+            max_bytes,
+            isolation_level: READ_COMMITTED,
+            topics: vec![FetchTopic {
+                topic: self.name.clone(),
+                topic_id: self.id,
+                partitions: partitions.collect(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        }
+    }
+
+    async fn list_offsets(&self, indexes: &[usize], spec: OffsetSpec) -> Result<Vec<i64>, Error> {
+        let wanted = Vec::from_iter(indexes.iter().map(|index| self.partition(*index)));
+        let found = offsets(&self.lake.client, &wanted, spec, Isolation::ReadUncommitted).await?;
+        let missing = |of| {
+            Error::answer(
+                ErrorCode::OffsetNotAvailable.code(),
+                format!("find an offset of {of}"),
+                None,
+            )
+        };
+        wanted
+            .iter()
+            .map(|of| {
+                found.get(of).copied().filter(|offset| *offset >= 0).ok_or_else(|| missing(of))
+            })
+            .collect()
+    }
+
+    fn partition(&self, index: usize) -> TopicPartition {
+        TopicPartition::new(self.name.clone(), index as i32)
+    }
+}
+
+const FETCH_LANE: Lane = Lane(2);
+const FETCH_WAIT: Duration = Duration::from_secs(1);
+const FETCH_BYTES: i32 = 4 << 20;
+const PARTITION_BYTES: i32 = 1 << 20;
+const LAST_FETCHED_EPOCH_VERSION: i16 = 12;
+const READ_COMMITTED: i8 = 1;
+const SETTINGS_EVERY: Duration = Duration::from_secs(60);
+/// After so long without a read, a leader may have restarted unnoticed.
+const UNWATCHED_MAX: Duration = Duration::from_secs(5);
+/// A table stops only if the cluster contradicts it for so long.
+const DOUBT: Duration = Duration::from_secs(3);
+const OLD_LEADER_DOUBT: Duration = Duration::from_secs(30);

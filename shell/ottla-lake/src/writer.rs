@@ -1,0 +1,409 @@
+//! Keeps one table up to date: it reads the topic all the time, and decides when to commit.
+
+use std::collections::btree_map::Entry;
+use std::time::Duration;
+
+use ottla_env::{Env, MonoTime};
+use ottla_iceberg::rows::{KnownSchemas, RowEncoder};
+use ottla_iceberg::table::TableChange;
+use ottla_iceberg::upkeep::file_rows_max;
+use ottla_protocol::Str;
+
+use crate::context::{Lake, backoff};
+use crate::error::{LakeError, LakeResult};
+use crate::memory::MemoryGuard;
+use crate::objects::TableObjects;
+use crate::reader::TopicReader;
+use crate::stored_table::StoredTable;
+
+/// Returns when the table has caught up for `--exit`, or when the command stops.
+///
+/// Missing rights end a table that has not worked yet, so that a wrong set-up is noticed at once. Later they only pause it, because a
+/// token may be renewed and an ACL corrected. `is_late` says that the topic has appeared after the start.
+pub(crate) async fn keep_table<E: Env>(lake: &Lake<E>, topic: &Str, is_late: bool) -> LakeResult {
+    let mut history = WriterHistory { has_worked: is_late, ..WriterHistory::default() };
+    while !lake.is_stopping() {
+        let writing = async {
+            let table = StoredTable::load(TableObjects { lake, topic }).await?;
+            TableWriter::new(table, &mut history).run().await
+        };
+        match Box::pin(writing).await {
+            Ok(()) => return Ok(()),
+            Err(LakeError::Overtaken) if std::mem::replace(&mut history.was_overtaken, true) => {}
+            Err(LakeError::Overtaken) => tracing::warn!(
+                "the table of {topic} is loaded again: another writer has committed, or it was removed"
+            ),
+            Err(error) if history.waits_for(&error) => {
+                history.failures += 1;
+                history.has_caught_up = false;
+                lake.progress.set_pause(topic, Some(error.to_string()));
+            }
+            Err(error) => return Err(error),
+        }
+        lake.unless_stopping(lake.env.sleep(backoff(history.failures))).await;
+    }
+    stopped_early(lake, topic)
+}
+
+pub(crate) fn stopped_early<E: Env>(lake: &Lake<E>, topic: &Str) -> LakeResult {
+    match lake.progress.update(topic, |table| table.pause.clone()) {
+        None if !lake.options.until_caught_up => Ok(()),
+        pause => Err(LakeError::Unfinished(pause)),
+    }
+}
+
+/// The state that outlasts a new load of the table.
+#[derive(Default)]
+struct WriterHistory {
+    has_worked: bool,
+    was_overtaken: bool,
+    failures: u32,
+    /// The table's count of lost offsets, as far as it is reported.
+    lost_offsets: Option<i64>,
+    /// Until then, rows do not wait for the interval.
+    has_caught_up: bool,
+    deleted_at: Option<MonoTime>,
+    schemas: KnownSchemas,
+}
+
+impl WriterHistory {
+    fn waits_for(&self, error: &LakeError) -> bool {
+        error.is_outage()
+            || self.has_worked && !matches!(error, LakeError::Refused(_) | LakeError::Unfinished(_))
+    }
+}
+
+struct TableWriter<'a, E: Env> {
+    lake: &'a Lake<E>,
+    topic: &'a Str,
+    table: StoredTable<'a, E>,
+    reader: TopicReader<'a, E>,
+    memory: MemoryGuard<'a>,
+    history: &'a mut WriterHistory,
+    /// The time of the last commit, or else of the load.
+    committed_at: MonoTime,
+    hint_checked_at: Option<MonoTime>,
+    /// Since when the cluster has held up a partition.
+    held_since: Option<MonoTime>,
+}
+
+impl<'a, E: Env> TableWriter<'a, E> {
+    fn new(table: StoredTable<'a, E>, history: &'a mut WriterHistory) -> Self {
+        let TableObjects { lake, topic } = table.objects;
+        history.has_caught_up &= table.version() > 0;
+        let reader = TopicReader::new(lake, topic, table.state.metadata.position.clone());
+        TableWriter {
+            lake,
+            topic,
+            table,
+            reader,
+            memory: lake.memory.guard(),
+            history,
+            committed_at: lake.env.now(),
+            hint_checked_at: None,
+            held_since: None,
+        }
+    }
+
+    async fn run(mut self) -> LakeResult {
+        let lake = self.lake;
+        self.report();
+        self.check_hint().await?;
+        loop {
+            let failure = lake.unless_stopping(Box::pin(self.read())).await.and_then(Result::err);
+            if let Some(error @ LakeError::Registry { .. }) = failure {
+                // The records are read again later, so that they do not hold the memory of other tables.
+                return Err(error);
+            }
+            let is_fatal = failure.as_ref().is_some_and(|error| !self.history.waits_for(error));
+            let is_finished = lake.options.until_caught_up
+                && self.reader.has_access()
+                && self.reader.unfinished_partition().is_none();
+            let is_last = is_fatal || is_finished || lake.is_stopping();
+            // After a fatal error, the records that were read before it may exist nowhere else.
+            let has_work =
+                if is_fatal { self.reader.pending.count() > 0 } else { self.has_changes() };
+            let mut added_files = 0;
+            if has_work && (is_last || self.is_commit_due()) {
+                added_files = Box::pin(self.commit()).await?;
+            }
+            match failure {
+                Some(error) if is_fatal => return Err(error),
+                _ if lake.is_stopping() && !is_finished => return stopped_early(lake, self.topic),
+                _ => {}
+            }
+            if self.reader.has_access() && self.table.version() > 0 {
+                Box::pin(self.keep_up(added_files)).await?;
+                self.history.has_worked = !lake.options.until_caught_up;
+            }
+            self.report();
+            self.report_pause(failure.as_ref());
+            if is_finished {
+                return self.table.repair_hint().await;
+            }
+            if failure.is_some() || !self.reader.has_more() {
+                lake.unless_stopping(self.rest()).await;
+            }
+        }
+    }
+
+    /// Reads until nothing is left, or a commit is due. Few tables read at one time, so that each gets large files from a backlog.
+    async fn read(&mut self) -> LakeResult {
+        let lake = self.lake;
+        let _permit = tokio::select! {
+            biased;
+            permit = lake.reading.acquire() => permit,
+            () = self.until_commit_is_due() => return Ok(()),
+        };
+        self.reader.poll().await?;
+        while self.reader.has_more() {
+            if lake.memory.free_bytes() == 0 {
+                lake.env.sleep(MEMORY_PAUSE).await;
+            } else {
+                let read = self.reader.read().await;
+                self.memory.set(self.reader.pending.memory_bytes());
+                self.report();
+                read.and(self.find_schemas().await)?;
+            }
+            if self.has_changes() && self.is_commit_due() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the next poll. With many tables they are rarer, so that idle topics cost the brokers little.
+    async fn rest(&self) {
+        let for_all = POLL_PAUSE_PER_TABLE * self.lake.progress.table_count() as u32;
+        tokio::select! {
+            biased;
+            () = self.lake.env.sleep(POLL_PAUSE.min(self.lake.options.commit_interval).max(for_all)) => {}
+            () = self.until_commit_is_due() => {}
+        }
+    }
+
+    async fn until_commit_is_due(&self) {
+        if self.reader.pending.count() == 0 {
+            return std::future::pending().await;
+        }
+        while !self.is_commit_due() {
+            self.lake.env.sleep(DUE_CHECK_PAUSE).await;
+        }
+    }
+
+    async fn find_schemas(&mut self) -> LakeResult {
+        let Some(source) = &self.lake.options.schemas else { return Ok(()) };
+        while let Some(&(part, identifier)) = self.reader.pending.identifiers.first() {
+            if let Entry::Vacant(entry) = self.history.schemas.entry((part, identifier)) {
+                entry.insert(source.find(self.topic, part, identifier).await?);
+            }
+            self.reader.pending.identifiers.pop_first();
+        }
+        Ok(())
+    }
+
+    fn has_changes(&self) -> bool {
+        let metadata = &self.table.state.metadata;
+        // Without a commit, an idle topic would look like a long pause to the next run, and its next gap like a loss.
+        let unrecorded_ms = self.reader.position.caught_up_ms - metadata.position.caught_up_ms;
+        self.reader.has_access()
+            && (self.reader.position.partitions != metadata.position.partitions
+                || self.table.has_moved() && !self.history.was_overtaken
+                || self
+                    .reader
+                    .tombstone_life_ms
+                    .is_some_and(|life_ms| unrecorded_ms > (life_ms / 2).max(IDLE_COMMIT_MS_MIN))
+                || metadata.has_only_expired_history(self.lake.env.wall_ms()))
+    }
+
+    fn is_commit_due(&self) -> bool {
+        self.memory.must_release()
+            || !self.history.has_caught_up && !self.reader.has_more()
+            || self.lake.env.now().since(self.committed_at) >= self.lake.options.commit_interval
+    }
+
+    /// Returns the number of new files.
+    async fn commit(&mut self) -> LakeResult<usize> {
+        let topic = self.topic;
+        self.committed_at = self.lake.env.now();
+        self.history.has_caught_up |= self.reader.pending.count() > 0 && !self.reader.has_more();
+        self.find_schemas().await?;
+        self.table.check_current().await?;
+        let mut pending = std::mem::take(&mut self.reader.pending);
+        let rows = pending.count();
+        let position = self.reader.position.clone();
+        let rows_max = file_rows_max(
+            self.table.state.rows() + rows as i64 + self.reader.end_offsets()
+                - position.offset_sum(),
+        );
+        let mut encoder = RowEncoder::new(
+            &mut pending,
+            &self.history.schemas,
+            self.table.state.metadata.schema(),
+        );
+        let mut files = Vec::new();
+        while !encoder.is_done() {
+            let encoded = encoder
+                .next_file(self.table.new_file_name(encoder.schema.schema_id), rows_max as usize);
+            let (file, bytes) = encoded.map_err(|error| {
+                LakeError::Refused(format!(
+                    "cannot encode its rows; please report this as a bug: {error}"
+                ))
+            })?;
+            self.table.objects.put(&file.name, bytes).await?;
+            files.push(file);
+        }
+        let RowEncoder { schema, notes, error_rows, first_error, .. } = encoder;
+        drop(pending);
+        self.memory.set(0);
+        // An id that is unknown now may be registered or imported later.
+        self.history.schemas.retain(|_, schema| schema.is_ok());
+        if self
+            .history
+            .schemas
+            .values()
+            .flatten()
+            .map(|schema| schema.memory_bytes())
+            .sum::<usize>()
+            * self.lake.progress.table_count()
+            > SCHEMA_BYTES_MAX
+        {
+            self.history.schemas.clear();
+        }
+        if self.table.state.metadata.has_only_expired_history(self.lake.env.wall_ms()) {
+            self.history.deleted_at = None;
+        }
+        let count = files.len();
+        self.table.commit(TableChange::Append { files, schema, position }).await?;
+        notes
+            .iter()
+            .for_each(|note| tracing::warn!("in the table of {topic}, {}", note.escape_debug()));
+        if let Some(error) = first_error {
+            tracing::warn!(first = error, "{error_rows} new rows of {topic} have a kafka_error");
+        }
+        self.lake.progress.update(topic, |table| {
+            table.added_rows += rows as u64;
+            table.error_rows += error_rows;
+        });
+        self.history.failures = 0;
+        self.report();
+        self.table.publish().await?;
+        self.hint_checked_at = Some(self.lake.env.now());
+        Ok(count)
+    }
+
+    async fn check_hint(&mut self) -> LakeResult {
+        let now = self.lake.env.now();
+        if self.hint_checked_at.is_none_or(|at| {
+            now.since(at) >= self.lake.options.commit_interval.clamp(HINT_CHECK_MIN, HINT_CHECK_MAX)
+        }) {
+            self.hint_checked_at = Some(now);
+            self.table.repair_hint().await?;
+        }
+        Ok(())
+    }
+
+    /// Merges and deletes files. A failure of either is reported, but does not stop new rows.
+    async fn keep_up(&mut self, added_files: usize) -> LakeResult {
+        self.check_hint().await?;
+        if added_files > 0 {
+            let merged = self.table.merge(added_files).await;
+            let has_merged = merged == Ok(true);
+            self.report_upkeep(0, merged.err())?;
+            if has_merged {
+                return Ok(());
+            }
+        }
+        // A pass lists all files, so a large table has fewer passes.
+        let pause = DELETION_PAUSE * (1 + self.table.state.sealed_manifests.len().min(100) as u32);
+        let now = self.lake.env.now();
+        if self.history.deleted_at.is_none_or(|at| now.since(at) >= pause) {
+            let deleted = self.table.delete_unused().await;
+            self.report_upkeep(1, deleted.err())?;
+            self.history.deleted_at = Some(now);
+        }
+        Ok(())
+    }
+
+    fn report_upkeep(&self, step: usize, failure: Option<LakeError>) -> LakeResult {
+        if failure == Some(LakeError::Overtaken) {
+            return Err(LakeError::Overtaken);
+        }
+        let last = self.lake.progress.update(self.topic, |table| {
+            std::mem::replace(&mut table.upkeep_failures[step], failure.clone())
+        });
+        if let (None, Some(error)) = (last, failure) {
+            tracing::error!("the table of {} cannot clean up its files: {error}", self.topic);
+        }
+        Ok(())
+    }
+
+    /// A change of leaders is no pause, so the cluster gets a moment first.
+    fn report_pause(&mut self, failure: Option<&LakeError>) {
+        let mut cause = failure
+            .map(ToString::to_string)
+            .or_else(|| self.reader.obstacle.as_ref().map(ToString::to_string));
+        if cause.is_none() && self.lake.options.until_caught_up && !self.reader.has_more() {
+            cause = self.reader.unfinished_partition().map(|partition| {
+                format!("{partition} has an open transaction; see `ottla txn list`")
+            });
+        }
+        let now = self.lake.env.now();
+        self.held_since = cause.as_ref().and(self.held_since.or(Some(now)));
+        let has_recovered = cause.is_none() && (self.history.failures == 0 || !self.has_changes());
+        if has_recovered
+            || self.held_since.is_some_and(|since| now.since(since) >= SILENT_PAUSE_MAX)
+        {
+            self.lake.progress.set_pause(self.topic, cause);
+        }
+    }
+
+    fn report(&mut self) {
+        let topic = self.topic;
+        let stored = &self.table.state.metadata.position;
+        let reported = self.history.lost_offsets.replace(stored.lost_offsets);
+        let new_losses = reported.map_or(0, |reported| (stored.lost_offsets - reported).max(0));
+        match stored.losses.last() {
+            Some(last) if new_losses > 0 => tracing::error!(
+                "{topic} has removed {new_losses} offsets before they were copied, lastly {} to {} of partition {}",
+                last.offsets.start,
+                last.offsets.end - 1,
+                last.partition
+            ),
+            Some(_) if reported.is_none() => tracing::warn!(
+                "the table of {topic} has lost {} offsets in earlier runs; its property ottla.lake.position lists them",
+                stored.lost_offsets
+            ),
+            _ => {}
+        }
+        let read = &self.reader.position;
+        self.lake.progress.update(topic, |table| {
+            table.lost_offsets += new_losses.cast_unsigned();
+            table.read_offsets = table.read_offsets.max(read.offset_sum());
+            table.end_offsets =
+                self.reader.has_access().then(|| self.reader.end_offsets()).or(table.end_offsets);
+            if self.table.version() > 0 {
+                table.rows = Some(self.table.state.rows());
+                table.committed_offsets = Some(stored.offset_sum());
+                let complete = if self.reader.pending.count() == 0 { read } else { stored };
+                table.complete_ms = table.complete_ms.max(Some(complete.caught_up_ms));
+            } else if self.reader.has_access() {
+                table.committed_offsets =
+                    Some(read.offset_sum() - self.reader.pending.count() as i64);
+                table.complete_ms.get_or_insert(read.caught_up_ms);
+            }
+        });
+    }
+}
+
+const POLL_PAUSE: Duration = Duration::from_millis(500);
+const POLL_PAUSE_PER_TABLE: Duration = Duration::from_millis(10);
+const MEMORY_PAUSE: Duration = Duration::from_millis(10);
+const DUE_CHECK_PAUSE: Duration = Duration::from_millis(250);
+const SILENT_PAUSE_MAX: Duration = Duration::from_secs(4);
+const HINT_CHECK_MIN: Duration = Duration::from_secs(2);
+const HINT_CHECK_MAX: Duration = Duration::from_secs(60);
+const DELETION_PAUSE: Duration = Duration::from_secs(600);
+const IDLE_COMMIT_MS_MIN: i64 = 600_000;
+/// For all tables together.
+const SCHEMA_BYTES_MAX: usize = 32 << 20;

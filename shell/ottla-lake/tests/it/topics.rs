@@ -1,0 +1,157 @@
+//! A table says what it could not copy, and waits for what is only away.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use ottla_client::admin::{ConfigChange, Resource};
+use ottla_client::{NewTopic, TopicPartition};
+use ottla_env::Env;
+use ottla_env::store::Store;
+use ottla_iceberg::names;
+use ottla_iceberg::position::{LostRange, PartitionPosition};
+use ottla_lake::{LakeError, LakeOptions, SchemaAnswer, SchemaSource};
+use ottla_schema::framing::{RecordPart, SchemaIdentifier};
+use ottla_schema::{ParsedSchema, SchemaFormat};
+
+use crate::world::{TableView, options, outcome, run};
+
+#[test]
+fn deleted_offsets_are_recorded_and_added_partitions_followed() {
+    run(1, 1, async |world, store| {
+        world.write(2).await;
+        world.catch_up(&store).await;
+        world.write(6).await;
+        world.admin().delete_records(&TopicPartition::new("t", 0), 3).await.unwrap();
+        world.admin().create_partitions(&"t".into(), 3, false).await.unwrap();
+        world.send(2, 100, None).await;
+        assert_eq!(world.copy(&store).await.lost_offsets, 2);
+        let table = TableView::of(&store);
+        assert_eq!(table.keys(), [0, 1, 3, 5, 6, 7, 100]);
+        assert_eq!(
+            table.metadata(table.version()).position.losses,
+            [LostRange { partition: 0, offsets: 1..3 }]
+        );
+    });
+}
+
+#[test]
+fn compacted_offsets_are_lost_only_after_a_pause_that_outlasts_tombstones() {
+    for (minutes, is_lost) in [(60, false), (25 * 60, true)] {
+        run(1, 1, async |world, store| {
+            let settings = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
+            let changes = settings.map(|(key, value)| ConfigChange::Set(key.into(), value.into()));
+            world
+                .admin()
+                .alter_configs(&Resource::Topic("t".into()), &changes, false)
+                .await
+                .unwrap();
+            world.catch_up(&store).await;
+            for _ in 0..6 {
+                world.send(0, 7, Some(b"value")).await;
+                world.env.sleep(Duration::from_secs(10)).await;
+            }
+            world.pass_minutes(minutes);
+            let table = world.copy(&store).await;
+            assert!(table.added_rows < 6);
+            assert_eq!(
+                (table.failure, table.lost_offsets),
+                (None, if is_lost { 6 - table.added_rows } else { 0 })
+            );
+        });
+    }
+}
+
+#[test]
+fn a_topic_with_another_history_stops_its_table_unchanged() {
+    run(1, 1, async |world, store| {
+        world.write(4).await;
+        world.catch_up(&store).await;
+        world.write(4).await;
+        let refuses = async |words: &str| {
+            let before = store.objects();
+            let failure = world.copy(&store).await.failure.unwrap().to_string();
+            assert!(failure.contains(words), "{failure}");
+            assert!(store.objects() == before, "{failure}");
+        };
+        let mut metadata = TableView::of(&store).metadata(1);
+        let read = metadata.position.partitions[1];
+        for (position, words) in [
+            (
+                PartitionPosition { last_record: Some((1, 0)), ..read },
+                "t-1 has another record at offset 1",
+            ),
+            (PartitionPosition { offset: 5, ..read }, "t-1 lacks records below offset 5"),
+            (PartitionPosition { epoch: 3, ..read }, "t-1 lacks records below offset 2"),
+        ] {
+            metadata.position.partitions[1] = position;
+            store.put(&format!("t/{}", names::version(1)), metadata.encode().into()).await.unwrap();
+            refuses(words).await;
+        }
+        world.admin().delete_topic(&"t".into()).await.unwrap();
+        world.admin().create_topic(&NewTopic::new("t").partitions(2), false).await.unwrap();
+        refuses("the topic has the id").await;
+    });
+}
+
+#[test]
+fn a_place_with_other_files_is_refused_before_any_write() {
+    run(1, 1, async |world, _| {
+        for (name, words) in [
+            ("t/metadata/v3.metadata.json", "has not written"),
+            ("t/notes.txt", "needs an empty place"),
+        ] {
+            let store = world.new_store();
+            store.put(name, "{}".into()).await.unwrap();
+            assert!(
+                world.copy(&store).await.failure.unwrap().to_string().contains(words),
+                "{name}"
+            );
+            assert_eq!(store.objects().len(), 1);
+        }
+    });
+}
+
+/// A registry that has the schema 1, but fails so many times first.
+struct AbsentRegistry(Cell<u32>);
+
+impl SchemaSource for AbsentRegistry {
+    fn find<'a>(
+        &'a self,
+        _: &'a str,
+        _: RecordPart,
+        identifier: SchemaIdentifier,
+    ) -> SchemaAnswer<'a> {
+        Box::pin(std::future::ready(
+            match (self.0.replace(self.0.get().saturating_sub(1)), identifier) {
+                (1.., _) => {
+                    Err(LakeError::Registry { cause: "it is away".to_owned(), is_denied: false })
+                }
+                (_, SchemaIdentifier::Id(1)) => {
+                    Ok(Ok(ParsedSchema::parse(SchemaFormat::Avro, "\"long\"", &[]).unwrap()))
+                }
+                _ => Ok(Err("no such schema".to_owned())),
+            },
+        ))
+    }
+}
+
+#[test]
+fn only_the_registrys_own_answer_leaves_a_value_undecoded() {
+    run(1, 1, async |world, store| {
+        world.send(0, 1, Some(b"\0\0\0\0\x01\x02")).await;
+        world.send(0, 2, Some(b"\0\0\0\0\x02\x02")).await;
+        let copy = async |failures| {
+            outcome(&world.lake(
+                &store,
+                LakeOptions {
+                    schemas: Some(Box::new(AbsentRegistry(Cell::new(failures)))),
+                    ..options(true)
+                },
+            ))
+            .await
+        };
+        assert!(copy(u32::MAX).await.failure.unwrap().to_string().ends_with("it is away"));
+        let table = copy(10).await;
+        assert_eq!((table.failure, table.added_rows, table.error_rows), (None, 2, 1));
+    });
+}

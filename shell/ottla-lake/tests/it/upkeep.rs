@@ -1,0 +1,82 @@
+//! A table stays small without a person, and keeps what its readers need.
+
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_env::store::Store;
+
+use crate::world::{TableView, options, outcome, progress, run};
+
+/// `OTTLA_LAKE_COMMITS` sets the number of commits, each of which stands for a minute.
+#[test]
+fn many_commits_keep_the_files_of_an_hour_and_cost_no_more_than_the_tenth() {
+    let commits = std::env::var("OTTLA_LAKE_COMMITS").map_or(200, |text| text.parse().unwrap());
+    run(1, 1, async |world, store| {
+        let lake = world.lake(
+            &store,
+            ottla_lake::LakeOptions { commit_interval: Duration::from_secs(1), ..options(false) },
+        );
+        let load = async {
+            let mut versions = Vec::new();
+            let mut requests = Vec::new();
+            world.until(|| progress(&lake).rows.is_some()).await;
+            for commit in 0..commits {
+                let calls = store.calls();
+                world.write(1).await;
+                world.env.sleep(Duration::from_secs(6)).await;
+                world.pass_minutes(1);
+                requests.push(store.calls() - calls);
+                let table = TableView::of(&store);
+                versions.push(table.version());
+                // This reads the version of an hour ago.
+                assert!(table.files(versions[usize::saturating_sub(commit, 54)]).len() <= 100);
+            }
+            // A round may have one more check of the hint.
+            assert!(requests.iter().all(|count| *count <= requests[9] + 1), "{requests:?}");
+            world.pass_minutes(62);
+            world.env.sleep(Duration::from_secs(10)).await;
+            let at_rest = store.objects();
+            world.pass_minutes(600);
+            world.env.sleep(Duration::from_secs(700)).await;
+            assert!(store.objects() == at_rest);
+            let table = TableView::of(&store);
+            assert!(
+                at_rest.len() <= table.files(table.version()).len() + 20,
+                "{:?}",
+                at_rest.keys()
+            );
+            lake.stop();
+        };
+        assert_eq!(tokio::join!(outcome(&lake), load).0.failure, None);
+        assert_eq!(TableView::of(&store).keys(), world.written());
+    });
+}
+
+#[test]
+fn a_writer_with_a_fast_clock_deletes_nothing_early() {
+    run(1, 1, async |world, store| {
+        for _ in 0..14 {
+            world.write(1).await;
+            world.catch_up(&store).await;
+            world.sim.jump_wall_clock("client", 86_400_000);
+        }
+        assert_eq!(TableView::of(&store).files(9).len(), 9);
+    });
+}
+
+#[test]
+fn a_table_that_is_removed_under_its_writer_is_copied_again() {
+    run(1, 1, async |world, store| {
+        world.write(2).await;
+        let lake = world.lake(&store, options(false));
+        let removal = async {
+            world.env.sleep(Duration::from_secs(3)).await;
+            store.delete(&Vec::from_iter(store.objects().into_keys())).await.unwrap();
+            world.write(1).await;
+            world.until(|| progress(&lake).added_rows == 5).await;
+            lake.stop();
+        };
+        tokio::join!(outcome(&lake), removal);
+        assert_eq!(TableView::of(&store).keys(), world.written());
+    });
+}
