@@ -133,7 +133,7 @@ def compare_tables(tables, with_java):
             found = database.execute(f"SELECT * FROM iceberg_scan(?) WHERE {condition}", [url]).to_arrow_table()
             compare("DuckDB", url, found.to_pylist(maps_as_pydicts="strict"), wanted)
             compare("pyiceberg", url, open_pyiceberg(url).scan(condition).to_arrow().to_pylist(maps_as_pydicts="strict"), wanted)
-        assert len(list(open_pyiceberg(url).scan().plan_files())) < 10, f"{url} is not merged"
+        assert len(open_pyiceberg(url).inspect.entries()) < 10, f"{url} is not merged"
     if with_java:
         subprocess.run(["mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=target/libs"], cwd=HERE, check=True)
         lines = subprocess.check_output(["java", "-cp", "target/libs/*", "ReadTables.java", *tables], cwd=HERE).splitlines()
@@ -178,6 +178,7 @@ def main():
                 places[0] = shutil.move(places[0], folder / "moved")
             for place in places:
                 ottla(f"lake t.* --to {place} --exit -b {address} --registry http://{node.settings['ottla.http.listen']}")
+        assert "empty folder name" in ottla(f"lake t.* --to s3://bucket//lake -b {address}", code=2)
         assert {path.stat().st_mode & 0o777 for path in places[0].glob("**/*")} == {0o640, 0o750}
         rows = {topic.name: list(topic.rows(address)) for topic in topics}
         compare_tables({f"{place}/{name}": rows[name] for name in rows for place in places}, flags.java)

@@ -1,6 +1,6 @@
 """Generates versions of a schema and their records, and says which cells a record must give. fastavro and protobuf do the encoding.
 
-A field's type depends only on its path, and each version has other fields. Only the field `changing` changes its type.
+A field's type depends only on its path, and each version has other fields. Only the fields `changing` and `wider` change their types.
 """
 
 import base64
@@ -54,16 +54,17 @@ class AvroVersion:
         self.version, self.dice = version, dice
         schema, self.make, self.cells_of = self.record(name)
         schema["fields"].append({"name": "changing", "type": "string" if version % 2 else "long"})
+        schema["fields"].append({"name": "wider", "type": "double" if version == 1 else "float"})
         self.text, self.parsed = json.dumps(schema), fastavro.parse_schema(schema)
 
     def payload(self):
         out = io.BytesIO()
-        fastavro.schemaless_writer(out, self.parsed, self.make() | {"changing": "new" if self.version % 2 else 1})
+        fastavro.schemaless_writer(out, self.parsed, self.make() | {"changing": "new" if self.version % 2 else 1, "wider": 0.1})
         return out.getvalue()
 
     def cells(self, payload):
         value = fastavro.schemaless_reader(io.BytesIO(payload), self.parsed)
-        return self.cells_of(value) | {"changing_2" if self.version % 2 else "changing": value["changing"]}
+        return self.cells_of(value) | {"changing_2" if self.version % 2 else "changing": value["changing"], "wider": value["wider"]}
 
     def record(self, path):
         """Like the two methods below, it returns a schema, a maker of values, and the function from a value to its cell."""

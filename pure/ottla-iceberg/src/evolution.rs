@@ -1,6 +1,6 @@
 //! Finds the column for each field of a record's schema, and adds the columns that the table lacks.
 //!
-//! A column never changes its type, and belongs to one field. So a field with a new type gets a further column, `NAME_2`. So does a
+//! A column belongs to one field, and its type can only change from float to double. So a field with another new type gets a further column, `NAME_2`. So does a
 //! field whose name differs from another only in case, because SQL engines would show one column's values for both.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +62,11 @@ impl ValueMapping {
             });
         }
         let mut columns = schema.fields.clone();
-        let mut update = SchemaUpdate { last_id: schema.last_column_id(), notes: Vec::new() };
+        let mut update = SchemaUpdate {
+            last_id: schema.last_column_id(),
+            path: String::new(),
+            notes: Vec::new(),
+        };
         update.place(&mut fields, &mut columns);
         if update.last_id as usize > COLUMNS_MAX {
             return Err(too_wide());
@@ -147,6 +151,8 @@ fn primitive(of: &ValueType) -> Option<Primitive> {
 
 struct SchemaUpdate {
     last_id: i32,
+    /// The names of the enclosing columns, each with a dot.
+    path: String,
     notes: Vec<String>,
 }
 
@@ -186,7 +192,7 @@ impl SchemaUpdate {
                     .find(|name| !name.is_empty() && taken.insert(name.to_lowercase()))
                     .unwrap_or_default();
                 if name != wanted {
-                    self.notes.push(format!("the field {} goes to the new column {name}, because the column with its name has another type or another field", field.name));
+                    self.notes.push(format!("the field {path}{} goes to the new column {path}{name}, because the column with its name has another type or another field", field.name, path = self.path));
                 }
                 let doc = (source != plain_source(&name)).then_some(source);
                 columns.push(Column {
@@ -197,12 +203,19 @@ impl SchemaUpdate {
                     doc,
                 });
             }
-            self.place_inside(&mut field.of, &mut columns[field.column].of);
+            let column = &mut columns[field.column];
+            let length = self.path.len();
+            self.path.extend([&column.name, "."]);
+            self.place_inside(&mut field.of, &mut column.of);
+            self.path.truncate(length);
         }
     }
 
     fn place_inside(&mut self, field: &mut FieldType, column: &mut ColumnType) {
         match (field, column) {
+            (FieldType::Primitive(Primitive::Double), ColumnType::Primitive(of)) => {
+                *of = Primitive::Double
+            }
             (FieldType::Struct(fields), ColumnType::Struct { fields: columns }) => {
                 self.place(fields, columns)
             }
@@ -244,7 +257,12 @@ impl SchemaUpdate {
 impl FieldType {
     fn fits(&self, column: &ColumnType) -> bool {
         match (self, column) {
-            (Self::Primitive(own), ColumnType::Primitive(of)) => own == of,
+            (Self::Primitive(own), ColumnType::Primitive(of)) => {
+                own == of
+                    || [own, of]
+                        .iter()
+                        .all(|one| matches!(one, Primitive::Float | Primitive::Double))
+            }
             (Self::Json, ColumnType::Primitive(Primitive::String))
             | (Self::Struct(_), ColumnType::Struct { .. }) => true,
             (Self::List(own), ColumnType::List { element: of, .. })

@@ -185,7 +185,7 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<DataFile>> {
         let _format = take_field(rest)?;
         let [rows, bytes] = take_longs(rest)?;
         let from_metrics = *rest;
-        (0..2).try_for_each(|_| skip_pairs(rest, |rest| take_zigzag(rest).map(drop)))?;
+        (0..4).try_for_each(|_| skip_pairs(rest, |rest| take_zigzag(rest).map(drop)))?;
         (0..2).try_for_each(|_| skip_pairs(rest, |rest| take_field(rest).map(drop)))?;
         let metrics = from_metrics[..from_metrics.len() - rest.len()].to_vec();
         Some((status != DELETED).then_some(DataFile {
@@ -200,11 +200,14 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<DataFile>> {
     Some(entries?.into_iter().flatten().collect())
 }
 
-/// Encodes the counts of values and of nulls, and the lower and the upper bounds.
+/// Encodes the counts of values and of nulls, and the lower and the upper bounds. The sizes and the counts of NaN are empty
+/// and not null, because pyiceberg could not show such an entry.
 pub(crate) fn encode_metrics(rows: i64, columns: &[ColumnMetrics]) -> Vec<u8> {
     let mut out = Vec::new();
+    put_pairs(&mut out, columns, |_| None, put_zigzag);
     put_pairs(&mut out, columns, |_| Some(rows), put_zigzag);
     put_pairs(&mut out, columns, |column| Some(column.nulls), put_zigzag);
+    put_pairs(&mut out, columns, |_| None, put_zigzag);
     for side in 0..2 {
         put_pairs(&mut out, columns, |column| Some(&column.bounds.as_ref()?[side][..]), put_bytes);
     }

@@ -91,7 +91,7 @@ impl PlanNode {
             Box::new(PlanNode::new(field, column, first_leaf, definition + 2, depth + 1))
         };
         let kind = match (field, column) {
-            (FieldType::Primitive(of), _) => NodeKind::Primitive(*of),
+            (FieldType::Primitive(_), ColumnType::Primitive(of)) => NodeKind::Primitive(*of),
             (FieldType::Json, _) => NodeKind::Json,
             (FieldType::Struct(fields), ColumnType::Struct { fields: columns }) => {
                 NodeKind::of_struct(fields, columns, first_leaf, definition, depth)
@@ -340,6 +340,9 @@ fn number(of: Primitive, value: ScalarValue<'_>) -> Option<i64> {
         (Primitive::Long, ScalarValue::Long(number)) => number.try_into().ok(),
         (Primitive::Float, ScalarValue::Float(number)) => Some(number.to_bits().into()),
         (Primitive::Double, ScalarValue::Double(number)) => Some(number.to_bits().cast_signed()),
+        (Primitive::Double, ScalarValue::Float(number)) => {
+            Some(f64::from(number).to_bits().cast_signed())
+        }
         (Primitive::Date, ScalarValue::Time { count, .. }) => {
             i32::try_from(count).ok().map(i64::from)
         }

@@ -8,6 +8,7 @@ use ottla_client::Client;
 use ottla_env::Env;
 use ottla_env::store::Store;
 use ottla_pattern::NameChoice;
+use ottla_protocol::Str;
 use ottla_schema::ParsedSchema;
 use ottla_schema::framing::{RecordPart, SchemaIdentifier};
 use tokio::sync::{Semaphore, watch};
@@ -86,6 +87,37 @@ impl<E: Env> Lake<E> {
             self.stopping.subscribe().wait_for(|is_stopping| *is_stopping).await.is_ok();
     }
 
+    /// Runs `work`, and calls `when_slow` if it takes longer than `usual`.
+    pub(crate) async fn watching<T>(
+        &self,
+        work: impl Future<Output = T>,
+        usual: Duration,
+        when_slow: impl FnOnce(),
+    ) -> T {
+        let mut work = Box::pin(work);
+        tokio::select! {
+            biased;
+            done = &mut work => return done,
+            () = self.env.sleep(usual) => when_slow(),
+        }
+        work.await
+    }
+
+    /// Runs a call that has long retries of its own, and shows the table as paused while it takes long.
+    pub(crate) async fn waiting_for<T>(
+        &self,
+        service: &str,
+        topic: &Str,
+        call: impl Future<Output = T>,
+    ) -> T {
+        let report = || {
+            if self.progress.update(topic, |table| table.pause.is_none()) {
+                self.progress.set_pause(topic, Some(format!("{service} is slow or away")));
+            }
+        };
+        self.watching(call, USUAL_CALL_MAX, report).await
+    }
+
     /// Runs `work`, unless the command is stopped first.
     pub(crate) async fn unless_stopping<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
@@ -101,6 +133,7 @@ pub(crate) fn backoff(failures: u32) -> Duration {
     Duration::from_millis(250 << failures.min(5))
 }
 
+const USUAL_CALL_MAX: Duration = Duration::from_secs(8);
 const READING_TABLES_MAX: usize = 3;
 const STORE_CALLS_MAX: usize = 32;
 const MERGING_MEGABYTES_MAX: usize = 1 + (ottla_iceberg::upkeep::MERGED_BYTES_MAX as usize >> 20);

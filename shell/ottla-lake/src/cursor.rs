@@ -1,7 +1,7 @@
 //! Takes the fetched batches of one partition. It does no I/O.
 //!
-//! After a restore or an unclean election, other records may have the offsets that the table has copied (ADR 63). So whenever the log
-//! may have changed unnoticed, the next fetch begins at the last record that was read, and compares its fingerprint.
+//! After a restore or an unclean election, other records may have the offsets that the table has copied (ADR 63). So after each new
+//! connection or leader epoch, the next fetch begins at the last record that was read, and compares its fingerprint.
 
 use std::ops::Range;
 
@@ -12,6 +12,8 @@ use ottla_iceberg::position::{PartitionPosition, TopicPosition};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::records::{BatchError, BatchHeader, RecordRef, legacy, records};
 
+use crate::fetcher::LeaderSession;
+
 #[derive(Default)]
 pub(crate) struct PartitionCursor {
     /// The leader has accepted the position in the last poll, and no fetch has failed since.
@@ -20,6 +22,10 @@ pub(crate) struct PartitionCursor {
     pub(crate) high_watermark: i64,
     /// The first high watermark that was seen.
     pub(crate) target: Option<i64>,
+    /// Since when an open transaction has kept the last stable offset where it is.
+    pub(crate) held_since_ms: Option<i64>,
+    pub(crate) session: Option<LeaderSession>,
+    /// In this session, the log is known to have the last record that was read.
     pub(crate) is_verified: bool,
     pub(crate) was_ever_verified: bool,
     /// The timestamp of the last record that was read.
@@ -54,7 +60,7 @@ pub(crate) struct BatchReader<'a> {
 
 impl PartitionCursor {
     pub(crate) fn needs_fetch(&self, position: &PartitionPosition) -> bool {
-        self.is_available && (position.offset < self.last_stable_offset || !self.was_ever_verified)
+        self.is_available && (position.offset < self.last_stable_offset || !self.is_verified)
     }
 
     pub(crate) fn fetch_offset(&self, position: &PartitionPosition) -> i64 {
@@ -64,8 +70,20 @@ impl PartitionCursor {
         }
     }
 
-    pub(crate) fn accept_poll(&mut self, position: &PartitionPosition, answer: &PartitionData) {
-        self.is_verified &= position.offset < self.last_stable_offset;
+    pub(crate) fn accept_poll(
+        &mut self,
+        position: &PartitionPosition,
+        answer: &PartitionData,
+        session: LeaderSession,
+        now_ms: i64,
+    ) {
+        self.is_verified &= self.session.replace(session) == self.session;
+        if answer.last_stable_offset != self.last_stable_offset {
+            self.held_since_ms = None;
+        }
+        if answer.last_stable_offset < answer.high_watermark {
+            self.held_since_ms.get_or_insert(now_ms);
+        }
         self.is_available = true;
         self.rejected_since = None;
         self.last_stable_offset = answer.last_stable_offset;

@@ -14,7 +14,8 @@ use ottla_protocol::Str;
 
 use crate::context::Lake;
 use crate::error::{LakeError, LakeResult};
-use crate::writer::{keep_table, stopped_early};
+use crate::objects::TableObjects;
+use crate::writer::{keep_table, unfinished};
 
 impl<E: Env> Lake<E> {
     /// Runs until each table has ended. [`Self::progress`] then has their outcomes.
@@ -51,7 +52,7 @@ impl<E: Env> Lake<E> {
         for topic in
             started.iter().filter(|topic| !self.progress.update(topic, |table| table.has_ended))
         {
-            self.end_table(topic, stopped_early(self, topic).and(Err(LakeError::Unfinished(None))));
+            self.end_table(topic, Err(unfinished(self, topic)));
         }
         Ok(())
     }
@@ -104,7 +105,14 @@ impl<E: Env> Lake<E> {
                         )));
                     }
                     // The answer tells a missing topic from a missing right.
-                    self.client.topics(std::slice::from_ref(&name), false).await?;
+                    if let Err(error) = self.client.topics(std::slice::from_ref(&name), false).await
+                    {
+                        // The table of a deleted topic may have been moved, and need new paths.
+                        TableObjects { lake: self, topic: &name }
+                            .get(names::VERSION_HINT, 0)
+                            .await?
+                            .ok_or(error)?;
+                    }
                     topics.insert(name);
                 }
                 None if self.options.until_caught_up => {
@@ -128,7 +136,12 @@ impl<E: Env> Lake<E> {
     /// Refreshes the metadata, and the lag of the tables that wait. The writers report a cluster that does not answer.
     async fn survey(&self) -> BTreeSet<Str> {
         self.env.sleep(SURVEY_PAUSE).await;
-        let topics = self.chosen_topics().await.unwrap_or_default();
+        // The next survey asks another broker, if this one hangs.
+        let topics = tokio::select! {
+            biased;
+            topics = self.chosen_topics() => topics.unwrap_or_default(),
+            () = self.env.sleep(SURVEY_PAUSE) => BTreeSet::new(),
+        };
         let paused = Vec::from_iter(
             self.progress
                 .tables()

@@ -9,6 +9,7 @@ mod context;
 mod objects;
 mod stored_table;
 mod upkeep;
+mod fetcher;
 mod cursor;
 mod reader;
 mod writer;

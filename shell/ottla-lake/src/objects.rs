@@ -116,7 +116,12 @@ impl<E: Env> TableObjects<'_, E> {
         let mut failures = 0;
         loop {
             let permit = self.lake.store_calls.acquire().await;
-            match Box::pin(call()).await.map_err(|error| self.failure(verb, name, error)) {
+            match self
+                .lake
+                .waiting_for("the store", self.topic, call())
+                .await
+                .map_err(|error| self.failure(verb, name, error))
+            {
                 Err(error) if error.is_outage() => {
                     self.lake.progress.set_pause(self.topic, Some(error.to_string()))
                 }

@@ -26,7 +26,7 @@ pub struct TableProgress {
     pub pause: Option<String>,
     /// Why the table has stopped.
     pub failure: Option<LakeError>,
-    /// Why files cannot be merged, and why they cannot be deleted.
+    /// Why files cannot be merged, and why they cannot be deleted or found.
     pub upkeep_failures: [Option<LakeError>; 2],
     pub(crate) has_ended: bool,
     /// These three are sums of an offset of each partition.
@@ -108,7 +108,7 @@ impl LakeProgress {
         );
         add(
             "failed",
-            "1 if the table has stopped, or cannot merge or delete its files.",
+            "1 if the table has stopped, or cannot find, merge or delete its files.",
             &|table| {
                 Some((table.failure.is_some() || table.upkeep_failures != [None, None]).into())
             },

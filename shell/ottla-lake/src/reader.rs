@@ -1,33 +1,28 @@
-//! Reads the committed records of one topic, with one fetch for each leader.
+//! Reads the committed records of one topic.
 //!
-//! A poll is a fetch of almost no bytes. It finds the end of each partition, and has the leader check the position and its epoch
-//! (KIP-320). The reads after it go up to these ends. A partition that fails waits for the next poll, and holds up no other.
+//! A poll finds the end of each partition, and has the leader check the position and its epoch (KIP-320). The reads after it go up to
+//! these ends. A partition that fails waits for the next poll, and holds up no other.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use ottla_client::copying::description::{POLICY, TOPICS, describe};
-use ottla_client::copying::walk::{fetch_unthrottled_by_version, offsets};
-use ottla_client::{Error, Isolation, Lane, OffsetSpec, Target, TopicPartition};
+use ottla_client::copying::walk::offsets;
+use ottla_client::{Error, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::{Env, MonoTime};
 use ottla_iceberg::pending::PendingRecords;
 use ottla_iceberg::position::{PartitionPosition, TopicPosition};
-use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::context::Lake;
 use crate::cursor::{BatchReader, GapRule, PartitionCursor, ReadFault};
 use crate::error::{LakeError, LakeResult};
+use crate::fetcher::{FETCH_WAIT, FetchKind, PARTITION_BYTES, TopicFetcher, WantedPartition};
 
 pub(crate) struct TopicReader<'a, E: Env> {
     lake: &'a Lake<E>,
     name: &'a Str,
-    id: Uuid,
-    /// The id and the epoch of each partition's leader.
-    leaders: Vec<(i32, i32)>,
+    fetcher: TopicFetcher<'a, E>,
     cursors: Vec<PartitionCursor>,
     /// The position after the pending records.
     pub(crate) position: TopicPosition,
@@ -39,14 +34,7 @@ pub(crate) struct TopicReader<'a, E: Env> {
     described_at: Option<MonoTime>,
     missing_since: Option<MonoTime>,
     polled_ms: i64,
-    read_at: MonoTime,
     has_backlog: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum FetchKind {
-    Poll,
-    Read,
 }
 
 impl<'a, E: Env> TopicReader<'a, E> {
@@ -55,8 +43,12 @@ impl<'a, E: Env> TopicReader<'a, E> {
         TopicReader {
             lake,
             name,
-            id: Uuid::default(),
-            leaders: Vec::new(),
+            fetcher: TopicFetcher {
+                client: &lake.client,
+                name,
+                id: Uuid::default(),
+                leaders: Vec::new(),
+            },
             cursors: Vec::new(),
             position,
             pending: PendingRecords::default(),
@@ -65,22 +57,38 @@ impl<'a, E: Env> TopicReader<'a, E> {
             described_at: None,
             missing_since: None,
             polled_ms: 0,
-            read_at: lake.env.now(),
             has_backlog: false,
         }
+    }
+
+    /// Checks the topic's identity, and finds its leaders and settings. It comes before each poll.
+    pub(crate) async fn refresh(&mut self) -> LakeResult {
+        self.find_leaders().await?;
+        self.read_settings().await
     }
 
     pub(crate) async fn poll(&mut self) -> LakeResult {
         self.obstacle = None;
         self.polled_ms = self.lake.env.wall_ms();
         self.cursors.iter_mut().for_each(|cursor| cursor.is_available = false);
-        self.find_leaders().await?;
-        self.read_settings().await?;
+        let mut all = Vec::from_iter(0..self.cursors.len());
+        all.sort_by_key(|index| self.cursors[*index].timestamp);
+        let answers = self.fetcher.fetch(self.wanted(&all, FetchKind::Poll), FetchKind::Poll).await;
+        let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes();
         let mut rejected = Vec::new();
-        for (index, answer) in self.fetch(0..self.cursors.len(), FetchKind::Poll).await {
+        for (index, answer) in answers {
             match answer {
-                Ok(answer) => {
-                    self.cursors[index].accept_poll(&self.position.partitions[index], &answer)
+                Ok((answer, session)) => {
+                    let cursor = &mut self.cursors[index];
+                    cursor.accept_poll(
+                        &self.position.partitions[index],
+                        &answer,
+                        session,
+                        self.polled_ms,
+                    );
+                    if cursor.is_verified {
+                        self.take(index, &answer, bytes_max, false)?;
+                    }
                 }
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
                     rejected.push(index)
@@ -97,12 +105,6 @@ impl<'a, E: Env> TopicReader<'a, E> {
 
     /// Fetches once. In a backlog, only the partitions with the older records take part, so that all advance through time together.
     pub(crate) async fn read(&mut self) -> LakeResult {
-        let env = &self.lake.env;
-        if env.now().since(self.read_at) > UNWATCHED_MAX {
-            // A record below the log start offset cannot be fetched, so the poll must decide again which can be compared.
-            self.cursors.iter_mut().for_each(|cursor| cursor.is_verified = false);
-            self.poll().await?;
-        }
         let mut wanted = Vec::from_iter(self.unread_partitions());
         wanted.sort_by_key(|index| self.cursors[*index].timestamp);
         if self.has_backlog {
@@ -115,15 +117,19 @@ impl<'a, E: Env> TopicReader<'a, E> {
             )
         };
         let before = state(self);
-        let answers = self.fetch(wanted.iter().copied(), FetchKind::Read).await;
+        let answers =
+            self.fetcher.fetch(self.wanted(&wanted, FetchKind::Read), FetchKind::Read).await;
         let bytes: usize = answers
             .iter()
-            .filter_map(|(_, answer)| Some(answer.as_ref().ok()?.records.as_ref()?.len()))
+            .filter_map(|(_, answer)| Some(answer.as_ref().ok()?.0.records.as_ref()?.len()))
             .sum();
         let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes().max(1);
         for (index, answer) in answers {
             match answer {
-                Ok(answer) => self.take(index, &answer, bytes_max, bytes == 0)?,
+                Ok((_, session)) if self.cursors[index].session.as_ref() != Some(&session) => {
+                    self.cursors[index].set_unavailable()
+                }
+                Ok((answer, _)) => self.take(index, &answer, bytes_max, bytes == 0)?,
                 Err(error) => self.set_aside(index, error)?,
             }
         }
@@ -138,7 +144,6 @@ impl<'a, E: Env> TopicReader<'a, E> {
             }
         }
         self.has_backlog = bytes >= PARTITION_BYTES as usize / 2;
-        self.read_at = env.now();
         self.note_if_caught_up();
         Ok(())
     }
@@ -214,6 +219,16 @@ impl<'a, E: Env> TopicReader<'a, E> {
             .map(|index| self.partition(index))
     }
 
+    /// The partition that an open transaction has held up the longest, and since when.
+    pub(crate) fn open_transaction(&self) -> Option<(TopicPartition, i64)> {
+        let held = self
+            .cursors
+            .iter()
+            .enumerate()
+            .filter_map(|(index, cursor)| Some((cursor.held_since_ms?, index)));
+        held.min().map(|(since_ms, index)| (self.partition(index), since_ms))
+    }
+
     /// The sum of the partitions' end offsets, as far as they are known.
     pub(crate) fn end_offsets(&self) -> i64 {
         self.cursors
@@ -250,11 +265,17 @@ impl<'a, E: Env> TopicReader<'a, E> {
             Some(topic) => {
                 let count = topic.partitions.len();
                 if known == 0 {
+                    if let Some(index) = topic.partitions.iter().position(|one| one.leader < 0) {
+                        return Err(self
+                            .fetcher
+                            .failure(index, ErrorCode::LeaderNotAvailable.code())
+                            .into());
+                    }
                     self.position = self.first_position(topic.id, count).await?;
                 }
                 self.missing_since = None;
-                self.id = topic.id;
-                self.leaders =
+                self.fetcher.id = topic.id;
+                self.fetcher.leaders =
                     topic.partitions.iter().map(|one| (one.leader, one.leader_epoch)).collect();
                 self.position.partitions.resize(count, PartitionPosition::at_start_of(0..0));
                 self.cursors.resize_with(count, PartitionCursor::default);
@@ -292,7 +313,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
         Ok(TopicPosition {
             topic_id: id.to_string(),
             partitions,
-            caught_up_ms: self.polled_ms,
+            caught_up_ms: self.lake.env.wall_ms(),
             ..TopicPosition::default()
         })
     }
@@ -333,8 +354,11 @@ impl<'a, E: Env> TopicReader<'a, E> {
                 continue;
             }
             // A leader that has been replaced has a short log too, until it is fenced.
-            let doubt =
-                if self.leaders[index].1 < position.epoch { OLD_LEADER_DOUBT } else { DOUBT };
+            let doubt = if self.fetcher.leaders[index].1 < position.epoch {
+                OLD_LEADER_DOUBT
+            } else {
+                DOUBT
+            };
             let finding = format!(
                 "{} lacks records below offset {} that the table has",
                 self.partition(index),
@@ -361,103 +385,20 @@ impl<'a, E: Env> TopicReader<'a, E> {
 
     fn other_history(&self, finding: &str) -> LakeError {
         LakeError::Refused(format!(
-            "{finding}. So the topic was created again, restored or truncated, or this is another cluster. For a new table, move {}/{} away or choose another --to",
-            self.lake.store.url(),
-            self.name
+            "{finding}. So the topic was created again, restored or truncated, or this is another cluster. Its table stays as it is; choose another --to for a new one"
         ))
     }
 
-    /// A position that the leader's epochs contradict counts as out of range.
-    async fn fetch(
-        &self,
-        partitions: impl Iterator<Item = usize>,
-        kind: FetchKind,
-    ) -> Vec<(usize, Result<PartitionData, Error>)> {
-        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        partitions
-            .for_each(|index| by_leader.entry(self.leaders[index].0).or_default().push(index));
-        let max_bytes =
-            if kind == FetchKind::Poll { 1 } else { FETCH_BYTES / by_leader.len().max(1) as i32 };
-        let fetches = by_leader.into_iter().map(async |(leader, indexes)| {
-            let mut answers = Ok(BTreeMap::new());
-            if leader >= 0 {
-                let request = |version| self.request(&indexes, kind, max_bytes, version);
-                let response = fetch_unthrottled_by_version(
-                    &self.lake.client,
-                    (Target::Broker(leader), FETCH_LANE),
-                    true,
-                    request,
-                )
-                .await;
-                answers = response.and_then(|response| {
-                    Error::check(response.error_code, || format!("read {}", self.name), None)?;
-                    Ok(response
-                        .responses
-                        .into_iter()
-                        .flat_map(|topic| topic.partitions)
-                        .map(|one| (one.partition_index as usize, one))
-                        .collect())
-                });
-            }
-            Vec::from_iter(indexes.into_iter().map(|index| {
-                let failure = |code| {
-                    Err(Error::answer(code, format!("read {}", self.partition(index)), None))
-                };
-                let outcome = match answers.as_mut().map(|all| all.remove(&index)) {
-                    Err(error) => Err(error.clone()),
-                    Ok(None) => failure(ErrorCode::LeaderNotAvailable.code()),
-                    Ok(Some(answer)) if answer.error_code != 0 => failure(answer.error_code),
-                    Ok(Some(answer)) if answer.diverging_epoch.end_offset >= 0 => {
-                        failure(ErrorCode::OffsetOutOfRange.code())
-                    }
-                    Ok(Some(answer)) => Ok(answer),
-                };
-                (index, outcome)
-            }))
-        });
-        join_all(fetches).await.into_iter().flatten().collect()
-    }
-
-    fn request(
-        &self,
-        indexes: &[usize],
-        kind: FetchKind,
-        max_bytes: i32,
-        version: i16,
-    ) -> FetchRequest {
-        let is_poll = kind == FetchKind::Poll;
-        let partitions = indexes.iter().map(|index| {
-            let position = &self.position.partitions[*index];
-            FetchPartition {
-                partition: *index as i32,
-                current_leader_epoch: self.leaders[*index].1,
-                fetch_offset: if is_poll {
-                    position.offset
-                } else {
-                    self.cursors[*index].fetch_offset(position)
-                },
-                last_fetched_epoch: if version >= LAST_FETCHED_EPOCH_VERSION {
-                    position.epoch
-                } else {
-                    -1
-                },
-                partition_max_bytes: max_bytes.min(PARTITION_BYTES),
-                ..Default::default()
-            }
-        });
-        FetchRequest {
-            max_wait_ms: if is_poll { 0 } else { FETCH_WAIT.as_millis() as i32 },
-            min_bytes: 1,
-            max_bytes,
-            isolation_level: READ_COMMITTED,
-            topics: vec![FetchTopic {
-                topic: self.name.clone(),
-                topic_id: self.id,
-                partitions: partitions.collect(),
-                ..Default::default()
-            }],
-            ..Default::default()
-        }
+    fn wanted(&self, indexes: &[usize], kind: FetchKind) -> Vec<WantedPartition> {
+        Vec::from_iter(indexes.iter().map(|&index| {
+            let position = &self.position.partitions[index];
+            let offset = if kind == FetchKind::Poll {
+                position.offset
+            } else {
+                self.cursors[index].fetch_offset(position)
+            };
+            WantedPartition { index, offset, last_epoch: position.epoch }
+        }))
     }
 
     async fn list_offsets(&self, indexes: &[usize], spec: OffsetSpec) -> Result<Vec<i64>, Error> {
@@ -483,15 +424,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
     }
 }
 
-const FETCH_LANE: Lane = Lane(2);
-const FETCH_WAIT: Duration = Duration::from_secs(1);
-const FETCH_BYTES: i32 = 4 << 20;
-const PARTITION_BYTES: i32 = 1 << 20;
-const LAST_FETCHED_EPOCH_VERSION: i16 = 12;
-const READ_COMMITTED: i8 = 1;
 const SETTINGS_EVERY: Duration = Duration::from_secs(60);
-/// After so long without a read, a leader may have restarted unnoticed.
-const UNWATCHED_MAX: Duration = Duration::from_secs(5);
 /// A table stops only if the cluster contradicts it for so long.
 const DOUBT: Duration = Duration::from_secs(3);
 const OLD_LEADER_DOUBT: Duration = Duration::from_secs(30);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use ottla_client::copying::walk::digest_of;
 use ottla_env::Env;
 use ottla_env::store::{StoredObject, with_retries};
+use ottla_iceberg::manifest::DataFile;
 use ottla_iceberg::metadata::TableMetadata;
 use ottla_iceberg::position::TopicPosition;
 use ottla_iceberg::table::{TableChange, TableState};
@@ -74,6 +75,46 @@ impl<'a, E: Env> StoredTable<'a, E> {
     /// Whether the table was moved or copied here, so that its paths lead to the old place.
     pub(crate) fn has_moved(&self) -> bool {
         self.state.metadata.location != self.objects.location()
+    }
+
+    pub(crate) async fn correct_paths(&mut self) -> LakeResult {
+        self.check_data_files().await?;
+        let TableMetadata { location, position, .. } = self.state.metadata.clone();
+        self.commit(TableChange::Append {
+            files: Vec::new(),
+            schema: self.state.metadata.schema().clone(),
+            position,
+        })
+        .await?;
+        tracing::info!(
+            from = location,
+            "the table in {} has been moved, and has its new paths now",
+            self.objects.location()
+        );
+        self.publish().await
+    }
+
+    /// A lifecycle rule of the bucket or an incomplete copy may have taken files, and every query would fail.
+    pub(crate) async fn check_data_files(&self) -> LakeResult {
+        let stored = BTreeMap::from_iter(
+            self.objects
+                .list(names::DATA, None, |object| Some((object.name, object.bytes as i64)))
+                .await?,
+        );
+        let find_wrong = |files: &[DataFile]| {
+            files
+                .iter()
+                .find(|file| stored.get(&file.name) != Some(&file.bytes))
+                .map(|file| file.name.clone())
+        };
+        let mut wrong = find_wrong(&self.state.recent_files);
+        for listed in &self.state.sealed_manifests {
+            wrong = wrong
+                .or(find_wrong(&self.read(self.version(), &listed.name, manifest::decode).await?));
+        }
+        let Some(name) = wrong else { return Ok(()) };
+        self.check_current().await?;
+        Err(self.objects.refusal(&name, if stored.contains_key(&name) { DAMAGED } else { MISSING }))
     }
 
     pub(crate) fn version(&self) -> i64 {

@@ -45,11 +45,12 @@ pub(crate) async fn keep_table<E: Env>(lake: &Lake<E>, topic: &Str, is_late: boo
     stopped_early(lake, topic)
 }
 
-pub(crate) fn stopped_early<E: Env>(lake: &Lake<E>, topic: &Str) -> LakeResult {
-    match lake.progress.update(topic, |table| table.pause.clone()) {
-        None if !lake.options.until_caught_up => Ok(()),
-        pause => Err(LakeError::Unfinished(pause)),
-    }
+fn stopped_early<E: Env>(lake: &Lake<E>, topic: &Str) -> LakeResult {
+    if lake.options.until_caught_up { Err(unfinished(lake, topic)) } else { Ok(()) }
+}
+
+pub(crate) fn unfinished<E: Env>(lake: &Lake<E>, topic: &Str) -> LakeError {
+    LakeError::Unfinished(lake.progress.update(topic, |table| table.pause.clone()))
 }
 
 /// The state that outlasts a new load of the table.
@@ -109,6 +110,10 @@ impl<'a, E: Env> TableWriter<'a, E> {
         let lake = self.lake;
         self.report();
         self.check_hint().await?;
+        // This needs no topic, which may be gone. Two writers with different paths to one table must not take turns at it.
+        if self.table.has_moved() && !self.history.was_overtaken {
+            self.table.correct_paths().await?;
+        }
         loop {
             let failure = lake.unless_stopping(Box::pin(self.read())).await.and_then(Result::err);
             if let Some(error @ LakeError::Registry { .. }) = failure {
@@ -150,26 +155,33 @@ impl<'a, E: Env> TableWriter<'a, E> {
     /// Reads until nothing is left, or a commit is due. Few tables read at one time, so that each gets large files from a backlog.
     async fn read(&mut self) -> LakeResult {
         let lake = self.lake;
-        let _permit = tokio::select! {
+        let commit_at = (self.reader.pending.count() > 0)
+            .then(|| self.committed_at + lake.options.commit_interval);
+        tokio::select! {
             biased;
-            permit = lake.reading.acquire() => permit,
+            refreshed = lake.waiting_for("the cluster", self.topic, self.reader.refresh()) => refreshed?,
+            () = lake.env.sleep_until(commit_at.unwrap_or(self.committed_at)), if commit_at.is_some() => return Ok(()),
+        }
+        let mut permit = tokio::select! {
+            biased;
+            permit = lake.reading.acquire() => permit.ok(),
             () = self.until_commit_is_due() => return Ok(()),
         };
-        self.reader.poll().await?;
-        while self.reader.has_more() {
-            if lake.memory.free_bytes() == 0 {
+        let mut step = self.reader.poll().await;
+        loop {
+            self.memory.set(self.reader.pending.memory_bytes());
+            self.report();
+            // A registry that hangs must not keep the tables without schemas from reading.
+            lake.watching(self.find_schemas(), USUAL_LOOKUP_MAX, || permit = None).await?;
+            step?;
+            while self.reader.has_more() && lake.memory.free_bytes() == 0 && !self.must_commit() {
                 lake.env.sleep(MEMORY_PAUSE).await;
-            } else {
-                let read = self.reader.read().await;
-                self.memory.set(self.reader.pending.memory_bytes());
-                self.report();
-                read.and(self.find_schemas().await)?;
             }
-            if self.has_changes() && self.is_commit_due() {
-                break;
+            if permit.is_none() || !self.reader.has_more() || self.must_commit() {
+                return Ok(());
             }
+            step = self.reader.read().await;
         }
-        Ok(())
     }
 
     /// Waits for the next poll. With many tables they are rarer, so that idle topics cost the brokers little.
@@ -195,11 +207,23 @@ impl<'a, E: Env> TableWriter<'a, E> {
         let Some(source) = &self.lake.options.schemas else { return Ok(()) };
         while let Some(&(part, identifier)) = self.reader.pending.identifiers.first() {
             if let Entry::Vacant(entry) = self.history.schemas.entry((part, identifier)) {
-                entry.insert(source.find(self.topic, part, identifier).await?);
+                entry.insert(
+                    self.lake
+                        .waiting_for(
+                            "the registry",
+                            self.topic,
+                            source.find(self.topic, part, identifier),
+                        )
+                        .await?,
+                );
             }
             self.reader.pending.identifiers.pop_first();
         }
         Ok(())
+    }
+
+    fn must_commit(&self) -> bool {
+        self.has_changes() && self.is_commit_due()
     }
 
     fn has_changes(&self) -> bool {
@@ -208,7 +232,6 @@ impl<'a, E: Env> TableWriter<'a, E> {
         let unrecorded_ms = self.reader.position.caught_up_ms - metadata.position.caught_up_ms;
         self.reader.has_access()
             && (self.reader.position.partitions != metadata.position.partitions
-                || self.table.has_moved() && !self.history.was_overtaken
                 || self
                     .reader
                     .tombstone_life_ms
@@ -218,6 +241,8 @@ impl<'a, E: Env> TableWriter<'a, E> {
 
     fn is_commit_due(&self) -> bool {
         self.memory.must_release()
+            || self.reader.position.lost_offsets > self.table.state.metadata.position.lost_offsets
+                && !self.reader.has_more()
             || !self.history.has_caught_up && !self.reader.has_more()
             || self.lake.env.now().since(self.committed_at) >= self.lake.options.commit_interval
     }
@@ -306,19 +331,25 @@ impl<'a, E: Env> TableWriter<'a, E> {
     /// Merges and deletes files. A failure of either is reported, but does not stop new rows.
     async fn keep_up(&mut self, added_files: usize) -> LakeResult {
         self.check_hint().await?;
+        let mut has_merged = false;
         if added_files > 0 {
             let merged = self.table.merge(added_files).await;
-            let has_merged = merged == Ok(true);
+            has_merged = merged == Ok(true);
             self.report_upkeep(0, merged.err())?;
-            if has_merged {
-                return Ok(());
-            }
         }
-        // A pass lists all files, so a large table has fewer passes.
+        // A pass lists all files, so a large table has fewer passes. It prefers a round without a merge, which spreads the requests.
         let pause = DELETION_PAUSE * (1 + self.table.state.sealed_manifests.len().min(100) as u32);
         let now = self.lake.env.now();
-        if self.history.deleted_at.is_none_or(|at| now.since(at) >= pause) {
-            let deleted = self.table.delete_unused().await;
+        if self
+            .history
+            .deleted_at
+            .is_none_or(|at| now.since(at) >= pause * (1 + u32::from(has_merged)))
+        {
+            let deleted = async {
+                self.table.delete_unused().await?;
+                self.table.check_data_files().await
+            }
+            .await;
             self.report_upkeep(1, deleted.err())?;
             self.history.deleted_at = Some(now);
         }
@@ -333,7 +364,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             std::mem::replace(&mut table.upkeep_failures[step], failure.clone())
         });
         if let (None, Some(error)) = (last, failure) {
-            tracing::error!("the table of {} cannot clean up its files: {error}", self.topic);
+            tracing::error!("the table of {} needs attention: {error}", self.topic);
         }
         Ok(())
     }
@@ -343,10 +374,13 @@ impl<'a, E: Env> TableWriter<'a, E> {
         let mut cause = failure
             .map(ToString::to_string)
             .or_else(|| self.reader.obstacle.as_ref().map(ToString::to_string));
-        if cause.is_none() && self.lake.options.until_caught_up && !self.reader.has_more() {
-            cause = self.reader.unfinished_partition().map(|partition| {
-                format!("{partition} has an open transaction; see `ottla txn list`")
-            });
+        if let Some((partition, since_ms)) = self.reader.open_transaction()
+            && (self.lake.options.until_caught_up && !self.reader.has_more()
+                || self.lake.env.wall_ms() - since_ms > USUAL_TRANSACTION_MS_MAX)
+        {
+            cause.get_or_insert(format!(
+                "{partition} has an open transaction; see `ottla txn list`"
+            ));
         }
         let now = self.lake.env.now();
         self.held_since = cause.as_ref().and(self.held_since.or(Some(now)));
@@ -386,18 +420,23 @@ impl<'a, E: Env> TableWriter<'a, E> {
                 table.rows = Some(self.table.state.rows());
                 table.committed_offsets = Some(stored.offset_sum());
                 let complete = if self.reader.pending.count() == 0 { read } else { stored };
-                table.complete_ms = table.complete_ms.max(Some(complete.caught_up_ms));
+                let held_since_ms = self.reader.open_transaction().map_or(i64::MAX, |(_, ms)| ms);
+                table.complete_ms =
+                    table.complete_ms.max(Some(complete.caught_up_ms.min(held_since_ms)));
             } else if self.reader.has_access() {
                 table.committed_offsets =
                     Some(read.offset_sum() - self.reader.pending.count() as i64);
-                table.complete_ms.get_or_insert(read.caught_up_ms);
             }
+            table.complete_ms.get_or_insert(self.lake.env.wall_ms());
         });
     }
 }
 
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 const POLL_PAUSE_PER_TABLE: Duration = Duration::from_millis(10);
+const USUAL_LOOKUP_MAX: Duration = Duration::from_millis(200);
+/// A transaction that stays open for longer shows as a pause.
+const USUAL_TRANSACTION_MS_MAX: i64 = 60_000;
 const MEMORY_PAUSE: Duration = Duration::from_millis(10);
 const DUE_CHECK_PAUSE: Duration = Duration::from_millis(250);
 const SILENT_PAUSE_MAX: Duration = Duration::from_secs(4);

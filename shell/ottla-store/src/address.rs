@@ -29,6 +29,11 @@ pub fn open_shared(
     url: &str,
     variables: &StoreVariables,
 ) -> Result<Arc<dyn Store>, String> {
+    if url.split_once("://").is_some_and(|(scheme, rest)| {
+        scheme != "file" && (rest.trim_end_matches('/').contains("//") || rest.contains('#'))
+    }) {
+        return Err("other programs cannot read a URL with an empty folder name or a #; is a variable in it empty?".to_owned());
+    }
     open_with(url, variables, &|path| {
         FolderStore::new(env.clone(), without_parents(&path)).shared()
     })

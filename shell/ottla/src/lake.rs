@@ -38,7 +38,7 @@ pub(crate) struct LakeFlags {
     /// Commit new rows this often.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = span)]
     every: Duration,
-    /// Stop at the current end of the topics. Fails unless each record has become a row.
+    /// Stop at the current end of the topics. Fails if a record is missing, unless compaction has replaced it.
     #[arg(short, long)]
     exit: bool,
     /// With --exit: fail after this time without progress.

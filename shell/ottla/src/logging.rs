@@ -17,6 +17,8 @@ use ottla_tools::output;
 
 /// Variable with the log level or filter, as `tracing` defines it (`debug`, `ottla_log=trace,info`).
 const FILTER: &str = "OTTLA_LOG";
+/// The client of the object stores would log each of its retries. Its callers report the failure.
+const DEFAULT_FILTER: &str = "info,object_store=warn";
 /// Variable with `text` or `json`.
 const FORMAT: &str = "OTTLA_LOG_FORMAT";
 
@@ -27,7 +29,8 @@ static LEVELS: OnceLock<LogLevels> = OnceLock::new();
 pub(crate) fn start() {
     let wanted = variable(FILTER);
     let complaint = wanted.as_ref().and_then(|wanted| EnvFilter::try_new(wanted).err());
-    let directives = wanted.filter(|_| complaint.is_none()).unwrap_or_else(|| "info".to_owned());
+    let directives =
+        wanted.filter(|_| complaint.is_none()).unwrap_or_else(|| DEFAULT_FILTER.to_owned());
     let (filter, handle) = reload::Layer::new(EnvFilter::new(&directives));
     LEVELS.get_or_init(|| LogLevels::new(directives, handle));
     let filtered = tracing_subscriber::registry().with(filter);

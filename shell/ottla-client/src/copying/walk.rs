@@ -1,8 +1,10 @@
 //! Reads the committed records of one partition, one by one.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_env::Env;
@@ -192,6 +194,28 @@ pub async fn fetch_unthrottled_by_version<E: Env>(
         doing: "a fetch that the broker throttles".to_owned(),
         after: THROTTLED_MAX,
     })
+}
+
+/// Tells one connection from each later one to the same broker. While it stays the same, the broker has not restarted.
+#[derive(Clone)]
+pub struct ConnectionIdentity(Weak<dyn Any + Send + Sync>);
+
+impl ConnectionIdentity {
+    /// Connects if necessary.
+    pub async fn of<E: Env>(
+        client: &Client<E>,
+        target: Target,
+        lane: Lane,
+    ) -> Result<ConnectionIdentity> {
+        let connection: Arc<dyn Any + Send + Sync> = client.connection(target, lane).await?;
+        Ok(ConnectionIdentity(Arc::downgrade(&connection)))
+    }
+}
+
+impl PartialEq for ConnectionIdentity {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
 }
 
 pub async fn leader<E: Env>(client: &Client<E>, of: &TopicPartition) -> Result<Target> {

@@ -10,6 +10,7 @@ use ottla_env::store::Store;
 use ottla_iceberg::names;
 use ottla_iceberg::position::{LostRange, PartitionPosition};
 use ottla_lake::{LakeError, LakeOptions, SchemaAnswer, SchemaSource};
+use ottla_pattern::NameChoice;
 use ottla_schema::framing::{RecordPart, SchemaIdentifier};
 use ottla_schema::{ParsedSchema, SchemaFormat};
 
@@ -153,5 +154,49 @@ fn only_the_registrys_own_answer_leaves_a_value_undecoded() {
         assert!(copy(u32::MAX).await.failure.unwrap().to_string().ends_with("it is away"));
         let table = copy(10).await;
         assert_eq!((table.failure, table.added_rows, table.error_rows), (None, 2, 1));
+    });
+}
+
+struct HangingRegistry;
+
+impl SchemaSource for HangingRegistry {
+    fn find<'a>(&'a self, _: &'a str, _: RecordPart, _: SchemaIdentifier) -> SchemaAnswer<'a> {
+        Box::pin(std::future::pending())
+    }
+}
+
+#[test]
+fn tables_that_wait_for_the_registry_say_so_and_hold_up_no_other() {
+    run(1, 1, async |world, store| {
+        for topic in ["a", "b", "c", "d"] {
+            world.admin().create_topic(&NewTopic::new(topic), false).await.unwrap();
+            world.send_to(topic, 0, 0, Some(b"\0\0\0\0\x01\x02")).await;
+        }
+        let topics = NameChoice::new(&[".".to_owned()], &[]).unwrap();
+        let lake = world.lake(
+            &store,
+            LakeOptions { topics, schemas: Some(Box::new(HangingRegistry)), ..options(false) },
+        );
+        let load = async {
+            world
+                .until(|| {
+                    lake.progress.tables().values().filter(|table| table.pause.is_some()).count()
+                        == 4
+                })
+                .await;
+            world.write(2).await;
+            world
+                .until(|| lake.progress.metrics(0).contains("ottla_lake_rows_total{topic=\"t\"} 2"))
+                .await;
+            lake.stop();
+        };
+        assert!(
+            tokio::join!(outcome(&lake), load)
+                .0
+                .failure
+                .unwrap()
+                .to_string()
+                .contains("the registry is slow or away")
+        );
     });
 }

@@ -80,3 +80,19 @@ fn a_table_that_is_removed_under_its_writer_is_copied_again() {
         assert_eq!(TableView::of(&store).keys(), world.written());
     });
 }
+
+#[test]
+fn a_run_that_merges_also_deletes_and_each_run_notices_a_missing_file() {
+    run(1, 1, async |world, store| {
+        for commit in 1..=10 {
+            world.pass_minutes(if commit == 10 { 70 } else { 0 });
+            world.write(1).await;
+            world.catch_up(&store).await;
+        }
+        assert!(!store.objects().contains_key("t/metadata/v7.metadata.json"));
+        let merged = store.objects().into_keys().rfind(|name| name.ends_with(".parquet")).unwrap();
+        store.delete(std::slice::from_ref(&merged)).await.unwrap();
+        let [_, failure] = world.copy(&store).await.upkeep_failures;
+        assert!(failure.unwrap().to_string().contains(&format!("{merged} is missing")));
+    });
+}

@@ -116,10 +116,20 @@ impl World<'_> {
     }
 
     pub(crate) async fn send(&self, partition: i32, key: usize, value: Option<&'static [u8]>) {
+        self.send_to("t", partition, key, value).await;
+    }
+
+    pub(crate) async fn send_to(
+        &self,
+        topic: &'static str,
+        partition: i32,
+        key: usize,
+        value: Option<&'static [u8]>,
+    ) {
         // The brokers' clocks do not jump with the client's.
         let timestamp = Some(self.steady_clock.wall_ms());
         let record = ProducerRecord {
-            topic: "t".into(),
+            topic: topic.into(),
             partition: Some(partition),
             key: Some(key.to_string().into()),
             value: value.map(Bytes::from),
