@@ -1,6 +1,7 @@
 //! Sends the fetches for one topic, one to each leader.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,8 +13,11 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
+use crate::context::LeaderTurns;
+
 pub(crate) struct TopicFetcher<'a, E: Env> {
     pub(crate) client: &'a Client<E>,
+    pub(crate) turns: &'a LeaderTurns,
     pub(crate) name: &'a Str,
     pub(crate) id: Uuid,
     /// The id and the epoch of each partition's leader.
@@ -37,7 +41,7 @@ pub(crate) struct WantedPartition {
 pub(crate) type LeaderSession = (ConnectionIdentity, i32);
 
 impl<E: Env> TopicFetcher<'_, E> {
-    /// A position that the leader's epochs contradict counts as out of range.
+    /// A position after the end of its epoch counts as out of range.
     pub(crate) async fn fetch(
         &self,
         wanted: Vec<WantedPartition>,
@@ -55,11 +59,11 @@ impl<E: Env> TopicFetcher<'_, E> {
                 error = self.until_fenced(leader, wanted[0].index) => Err(error),
                 answers = self.ask(leader, |version| self.request(&wanted, kind, max_bytes, version)) => answers,
             };
-            Vec::from_iter(wanted.iter().map(|&WantedPartition { index, .. }| {
+            Vec::from_iter(wanted.iter().map(|&WantedPartition { index, offset, .. }| {
                 let outcome = answers.as_mut().map_err(|error| error.clone()).and_then(|(all, connection)| match all.remove(&index) {
                     None => Err(self.failure(index, ErrorCode::LeaderNotAvailable.code())),
                     Some(answer) if answer.error_code != 0 => Err(self.failure(index, answer.error_code)),
-                    Some(answer) if answer.diverging_epoch.end_offset >= 0 => Err(self.failure(index, ErrorCode::OffsetOutOfRange.code())),
+                    Some(answer) if (0..offset).contains(&answer.diverging_epoch.end_offset) => Err(self.failure(index, ErrorCode::OffsetOutOfRange.code())),
                     Some(answer) => Ok((answer, (connection.clone(), self.leaders[index].1))),
                 });
                 (index, outcome)
@@ -73,6 +77,8 @@ impl<E: Env> TopicFetcher<'_, E> {
         leader: i32,
         request: impl Fn(i16) -> FetchRequest,
     ) -> Result<(BTreeMap<usize, PartitionData>, ConnectionIdentity)> {
+        let turn = Rc::clone(self.turns.borrow_mut().entry(leader).or_default());
+        let _guard = turn.lock().await;
         let target = Target::Broker(leader);
         let connection = ConnectionIdentity::of(self.client, target, FETCH_LANE).await?;
         let response =

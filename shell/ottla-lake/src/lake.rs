@@ -196,7 +196,7 @@ impl<E: Env> Lake<E> {
         while stalled < limit {
             self.env.sleep(CHECK_PAUSE).await;
             let state = Vec::from_iter(
-                self.progress.tables().values().map(|table| (table.read_offsets, table.rows)),
+                self.progress.tables().values().map(|table| (table.work_done, table.rows)),
             );
             stalled = if state == last { stalled + CHECK_PAUSE } else { Duration::ZERO };
             last = state;

@@ -29,15 +29,24 @@ pub struct TableProgress {
     /// Why files cannot be merged, and why they cannot be deleted or found.
     pub upkeep_failures: [Option<LakeError>; 2],
     pub(crate) has_ended: bool,
-    /// These three are sums of an offset of each partition.
+    pub(crate) work_done: i64,
+    /// These two are sums of an offset of each partition.
     pub(crate) committed_offsets: Option<i64>,
-    pub(crate) read_offsets: i64,
+
     pub(crate) end_offsets: Option<i64>,
     /// The table has all records that were committed before this time.
     pub(crate) complete_ms: Option<i64>,
 }
 
 impl TableProgress {
+    /// Whether the table has all records, as the cluster has confirmed a moment ago.
+    pub fn is_up_to_date(&self, now_ms: i64) -> bool {
+        const CONFIRMED_MS_MAX: i64 = 15_000;
+        self.lag() == Some(0)
+            && self.failure.is_none()
+            && self.complete_ms > Some(now_ms - CONFIRMED_MS_MAX)
+    }
+
     /// The offsets that are not in the table yet.
     pub fn lag(&self) -> Option<u64> {
         Some((self.end_offsets? - self.committed_offsets?).max(0).cast_unsigned())

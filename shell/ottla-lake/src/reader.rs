@@ -45,6 +45,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
             name,
             fetcher: TopicFetcher {
                 client: &lake.client,
+                turns: &lake.leader_turns,
                 name,
                 id: Uuid::default(),
                 leaders: Vec::new(),
@@ -78,6 +79,15 @@ impl<'a, E: Env> TopicReader<'a, E> {
         let mut rejected = Vec::new();
         for (index, answer) in answers {
             match answer {
+                // A replica that was copied after a compaction lacks the epochs whose batches are all gone. The last record must tell.
+                Ok((answer, _))
+                    if answer.diverging_epoch.end_offset >= 0
+                        && self.tombstone_life_ms.is_some() =>
+                {
+                    self.position.partitions[index].epoch = -1;
+                    self.cursors[index].set_unavailable();
+                }
+                Ok((answer, _)) if answer.diverging_epoch.end_offset >= 0 => rejected.push(index),
                 Ok((answer, session)) => {
                     let cursor = &mut self.cursors[index];
                     cursor.accept_poll(
@@ -126,7 +136,10 @@ impl<'a, E: Env> TopicReader<'a, E> {
         let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes().max(1);
         for (index, answer) in answers {
             match answer {
-                Ok((_, session)) if self.cursors[index].session.as_ref() != Some(&session) => {
+                Ok((answer, session))
+                    if answer.diverging_epoch.end_offset >= 0
+                        || self.cursors[index].session.as_ref() != Some(&session) =>
+                {
                     self.cursors[index].set_unavailable()
                 }
                 Ok((answer, _)) => self.take(index, &answer, bytes_max, bytes == 0)?,
@@ -200,6 +213,12 @@ impl<'a, E: Env> TopicReader<'a, E> {
 
     pub(crate) fn has_more(&self) -> bool {
         self.unread_partitions().next().is_some()
+    }
+
+    /// A number that rises with each record that is read, and with each partition that is first compared.
+    pub(crate) fn work_done(&self) -> i64 {
+        self.position.offset_sum()
+            + self.cursors.iter().filter(|cursor| cursor.was_ever_verified).count() as i64
     }
 
     /// Whether a leader has let this client read.
@@ -385,7 +404,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
 
     fn other_history(&self, finding: &str) -> LakeError {
         LakeError::Refused(format!(
-            "{finding}. So the topic was created again, restored or truncated, or this is another cluster. Its table stays as it is; choose another --to for a new one"
+            "{finding}. So the topic was created again, restored or truncated (as by an unclean election), or this is another cluster. Its table stays as it is; choose another --to for a new one"
         ))
     }
 

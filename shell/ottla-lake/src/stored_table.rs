@@ -137,6 +137,7 @@ impl<'a, E: Env> StoredTable<'a, E> {
         let version = commit.next.metadata.version;
         let name = names::version(version);
         let bytes = Bytes::from(commit.next.metadata.encode());
+        self.check_unchanged().await?;
         // A writer that has slept for hours can create a version that has existed, and has been deleted. No reader would see it.
         if !self.objects.create(&name, bytes.clone()).await?
             || version < self.expired_below().await?
@@ -159,16 +160,27 @@ impl<'a, E: Env> StoredTable<'a, E> {
 
     /// Fails if the table has a later version, or if somebody has deleted or replaced it. A commit would then name missing files.
     pub(crate) async fn check_current(&self) -> LakeResult {
-        let stored = self.objects.get(&names::version(self.version()), METADATA_BYTES).await?;
-        if stored.as_ref().map(digest_of) != self.digest {
-            return Err(LakeError::Overtaken);
-        }
+        self.check_unchanged().await?;
         self.check_newest().await
     }
 
-    async fn check_newest(&self) -> LakeResult {
+    async fn check_unchanged(&self) -> LakeResult {
+        let stored = self.objects.get(&names::version(self.version()), METADATA_BYTES).await?;
+        if stored.as_ref().map(digest_of) == self.digest {
+            Ok(())
+        } else {
+            Err(LakeError::Overtaken)
+        }
+    }
+
+    /// The next version may be missing because it has expired already.
+    pub(crate) async fn check_newest(&self) -> LakeResult {
         let next = self.objects.get(&names::version(self.version() + 1), METADATA_BYTES).await?;
-        next.map_or(Ok(()), |_| Err(LakeError::Overtaken))
+        if next.is_none() && self.version() >= self.expired_below().await? {
+            Ok(())
+        } else {
+            Err(LakeError::Overtaken)
+        }
     }
 
     /// Writes the version hint. That may replace a later one of another writer, which the check after it finds.

@@ -229,13 +229,18 @@ impl<'a, E: Env> TableWriter<'a, E> {
     fn has_changes(&self) -> bool {
         let metadata = &self.table.state.metadata;
         // Without a commit, an idle topic would look like a long pause to the next run, and its next gap like a loss.
+        let idle_ms_min = if self.lake.options.until_caught_up || self.lake.is_stopping() {
+            1000
+        } else {
+            IDLE_COMMIT_MS_MIN
+        };
         let unrecorded_ms = self.reader.position.caught_up_ms - metadata.position.caught_up_ms;
         self.reader.has_access()
             && (self.reader.position.partitions != metadata.position.partitions
                 || self
                     .reader
                     .tombstone_life_ms
-                    .is_some_and(|life_ms| unrecorded_ms > (life_ms / 2).max(IDLE_COMMIT_MS_MIN))
+                    .is_some_and(|life_ms| unrecorded_ms > (life_ms / 20).max(idle_ms_min))
                 || metadata.has_only_expired_history(self.lake.env.wall_ms()))
     }
 
@@ -253,7 +258,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         self.committed_at = self.lake.env.now();
         self.history.has_caught_up |= self.reader.pending.count() > 0 && !self.reader.has_more();
         self.find_schemas().await?;
-        self.table.check_current().await?;
+        self.table.check_newest().await?;
         let mut pending = std::mem::take(&mut self.reader.pending);
         let rows = pending.count();
         let position = self.reader.position.clone();
@@ -413,7 +418,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         let read = &self.reader.position;
         self.lake.progress.update(topic, |table| {
             table.lost_offsets += new_losses.cast_unsigned();
-            table.read_offsets = table.read_offsets.max(read.offset_sum());
+            table.work_done = table.work_done.max(self.reader.work_done());
             table.end_offsets =
                 self.reader.has_access().then(|| self.reader.end_offsets()).or(table.end_offsets);
             if self.table.version() > 0 {

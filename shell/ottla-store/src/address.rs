@@ -34,17 +34,14 @@ pub fn open_shared(
     }) {
         return Err("other programs cannot read a URL with an empty folder name or a #; is a variable in it empty?".to_owned());
     }
-    open_with(url, variables, &|path| {
-        FolderStore::new(env.clone(), without_parents(&path)).shared()
-    })
+    open_with(url, variables, &|path| FolderStore::new(env.clone(), resolved(&path)).shared())
 }
 
-/// Resolves each `..`, because readers get this path, and may lack the folder in which the command has run.
-fn without_parents(path: &std::path::Path) -> PathBuf {
+/// Resolves each `..` and each link, because this path is stored for readers, and one folder must have one name.
+fn resolved(path: &std::path::Path) -> PathBuf {
     let resolved = path
         .ancestors()
-        .find(|outer| outer.ends_with(".."))
-        .and_then(|outer| Some(outer.canonicalize().ok()?.join(path.strip_prefix(outer).ok()?)));
+        .find_map(|outer| Some(outer.canonicalize().ok()?.join(path.strip_prefix(outer).ok()?)));
     resolved.as_deref().unwrap_or(path).components().collect()
 }
 

@@ -181,7 +181,7 @@ async fn show(env: &OsEnv, progress: &LakeProgress) -> Infallible {
     let mut last = String::new();
     loop {
         env.sleep(Duration::from_secs(if is_terminal { 1 } else { 60 })).await;
-        let line = progress_line(&Vec::from_iter(progress.tables().into_values()));
+        let line = progress_line(&Vec::from_iter(progress.tables().into_values()), env.wall_ms());
         if is_terminal {
             rewrite_line(&line);
         } else if line != last {
@@ -191,13 +191,11 @@ async fn show(env: &OsEnv, progress: &LakeProgress) -> Infallible {
     }
 }
 
-fn progress_line(tables: &[TableProgress]) -> String {
+fn progress_line(tables: &[TableProgress], now_ms: i64) -> String {
     let sum = |value: fn(&TableProgress) -> u64| tables.iter().map(value).sum::<u64>();
     let mut parts = vec![format!("added {} rows", sum(|table| table.added_rows))];
     if !tables.is_empty()
-        && tables
-            .iter()
-            .all(|table| table.lag() == Some(0) && table.pause.is_none() && table.failure.is_none())
+        && tables.iter().all(|table| table.is_up_to_date(now_ms) && table.pause.is_none())
     {
         parts.push("up to date".to_owned());
     }

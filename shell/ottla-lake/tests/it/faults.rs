@@ -82,15 +82,24 @@ fn a_kill_or_a_lost_answer_at_each_request_changes_no_row() {
 #[test]
 fn a_writer_that_sleeps_at_any_request_while_its_version_is_deleted_harms_nothing() {
     run(1, 1, async |world, store| {
+        world.catch_up(&store).await;
         for request in 1..30 {
             world.write(1).await;
             let lake = world.lake(&store, options(true));
             let mut sleeper = Box::pin(outcome(&lake));
             let is_running = run_until_call(&mut sleeper, &store, store.calls() + request).await;
+            let before = TableView::of(&store).version();
+            world.env.sleep(Duration::from_secs(1)).await;
+            let hint = TableView::of(&store).version();
+            let has_sent_hint = hint != before;
             for _ in 0..5 {
                 world.write(1).await;
                 world.catch_up(&store).await;
                 world.pass_minutes(70);
+            }
+            // The last write of the sleeper may have been the hint, and may arrive only now.
+            if is_running && has_sent_hint {
+                store.put("t/metadata/version-hint.text", hint.to_string().into()).await.unwrap();
             }
             if is_running {
                 let table = sleeper.await;

@@ -12,9 +12,9 @@ macro_rules! stored {
 }
 
 const OBJECTS: [(&str, &[u8]); 5] = [
-    stored!("data/0000000001-e62fbfa7eb216c62-s0.parquet"),
-    stored!("metadata/0000000001-e9de93aa393235a1-list.avro"),
-    stored!("metadata/0000000001-e9de93aa393235a1-m0.avro"),
+    stored!("data/0000000001-99c09338db948151-s0.parquet"),
+    stored!("metadata/0000000001-f5a50b3ed0a43cb0-list.avro"),
+    stored!("metadata/0000000001-f5a50b3ed0a43cb0-m0.avro"),
     stored!("metadata/v1.metadata.json"),
     stored!("metadata/version-hint.text"),
 ];
@@ -25,11 +25,15 @@ fn a_table_of_format_1_keeps_its_rows() {
         for (name, bytes) in OBJECTS {
             store.put(name, bytes.into()).await.unwrap();
         }
-        let mut metadata = TableView::of(&store).metadata(1);
+        assert!(
+            world.copy(&store).await.failure.unwrap().to_string().contains("the topic has the id")
+        );
+        let mut metadata = TableView::of(&store).metadata(2);
+        assert_eq!(metadata.location, "sim://store/t", "the paths are corrected all the same");
         assert_eq!(metadata.position.offset_sum(), 2);
         // The sample is of another cluster. Without a position, it takes this one's topic.
         metadata.position = Default::default();
-        store.put(&format!("t/{}", names::version(1)), metadata.encode().into()).await.unwrap();
+        store.put(&format!("t/{}", names::version(2)), metadata.encode().into()).await.unwrap();
         for _ in 0..9 {
             world.write(1).await;
             world.catch_up(&store).await;

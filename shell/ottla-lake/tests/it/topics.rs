@@ -200,3 +200,26 @@ fn tables_that_wait_for_the_registry_say_so_and_hold_up_no_other() {
         );
     });
 }
+
+#[test]
+fn a_compacted_topic_continues_at_a_leader_that_lacks_the_epoch_of_the_position() {
+    run(1, 1, async |world, store| {
+        let changes = [ConfigChange::Set("cleanup.policy".into(), "compact".into())];
+        world.admin().alter_configs(&Resource::Topic("t".into()), &changes, false).await.unwrap();
+        world.write(2).await;
+        world.catch_up(&store).await;
+        for _ in 0..2 {
+            world.sim.kill(world.machines[0].name());
+            world.machines.launch(world.sim, 0, &[]).spawn().await.unwrap();
+        }
+        world.write(2).await;
+        assert!(
+            world.admin().describe_topic(&"t".into()).await.unwrap().partitions[0].leader_epoch > 1
+        );
+        let mut metadata = TableView::of(&store).metadata(1);
+        metadata.position.partitions[0].epoch = 1;
+        store.put(&format!("t/{}", names::version(1)), metadata.encode().into()).await.unwrap();
+        world.catch_up(&store).await;
+        assert_eq!(TableView::of(&store).keys(), world.written());
+    });
+}
