@@ -10,9 +10,9 @@ use crate::names;
 /// A snapshot expires this long after the next one has replaced it. A query may take as long.
 pub const RETENTION_MS: i64 = 3_600_000;
 
-/// The most rows of one file, in a table with so many rows. Readers skip whole files, so no file may be a large part of its table.
+/// The most rows of a new file, in a table with so many rows. Readers skip whole files, so no file may be a large part of its table.
 pub fn file_rows_max(table_rows: i64) -> i64 {
-    (table_rows / 40).max(2000)
+    (table_rows / 50).max(SMALL_FILE_ROWS)
 }
 
 /// The files that should become one. They are neighbours, so that the new file covers a short time too.
@@ -20,7 +20,8 @@ pub fn file_rows_max(table_rows: i64) -> i64 {
 /// Ten files are merged once none of them has a third of their rows. Fewer are merged if the next would not fit beside them. So a row
 /// is rewritten only a few times, while its file grows tenfold.
 pub fn next_merge(files: &[DataFile], table_rows: i64) -> Option<Range<usize>> {
-    let rows_max = file_rows_max(table_rows).min(MERGED_ROWS_MAX);
+    // Files may be only half full, so this leaves up to 72 of them, and the newest ones.
+    let rows_max = (table_rows / 36).clamp(SMALL_FILE_ROWS, MERGED_ROWS_MAX);
     (0..files.len()).find_map(|start| {
         let schema = names::schema_of(&files[start].name);
         let mut rows = 0;
@@ -42,7 +43,7 @@ pub fn next_merge(files: &[DataFile], table_rows: i64) -> Option<Range<usize>> {
             largest = largest.max(file.rows);
             end += 1;
         }
-        let is_old = files.len() - end >= 3 * MERGED_FILES_MAX;
+        let is_old = files.len() - end >= 2 * MERGED_FILES_MAX;
         (end - start == MERGED_FILES_MAX && (3 * largest <= rows || is_old)).then_some(start..end)
     })
 }
@@ -90,6 +91,7 @@ pub fn is_unused(name: &str, oldest: i64, live: &BTreeSet<String>) -> bool {
     names::written_for(name).is_some_and(|version| version <= oldest) && !live.contains(name)
 }
 
+const SMALL_FILE_ROWS: i64 = 2000;
 const MERGED_FILES_MAX: usize = 10;
 /// The files of one merge have at most so many bytes.
 pub const MERGED_BYTES_MAX: i64 = 16 << 20;

@@ -207,8 +207,12 @@ impl<'a, E: Env> TopicReader<'a, E> {
     }
 
     fn unread_partitions(&self) -> impl Iterator<Item = usize> {
-        (0..self.cursors.len())
-            .filter(|index| self.cursors[*index].needs_fetch(&self.position.partitions[*index]))
+        let is_in_doubt = self.is_in_doubt();
+        (0..self.cursors.len()).filter(move |index| {
+            let cursor = &self.cursors[*index];
+            cursor.needs_fetch(&self.position.partitions[*index])
+                && !(is_in_doubt && cursor.is_verified)
+        })
     }
 
     pub(crate) fn has_more(&self) -> bool {
@@ -219,6 +223,14 @@ impl<'a, E: Env> TopicReader<'a, E> {
     pub(crate) fn work_done(&self) -> i64 {
         self.position.offset_sum()
             + self.cursors.iter().filter(|cursor| cursor.was_ever_verified).count() as i64
+    }
+
+    /// Whether a partition's first comparison is still open, or has failed. The table must then take no rows from the other
+    /// partitions, because this may be a copy of its cluster, and it could not return to the original afterwards.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.cursors.iter().any(|cursor| {
+            !cursor.was_ever_verified && (cursor.is_available || cursor.rejected_since.is_some())
+        })
     }
 
     /// Whether a leader has let this client read.

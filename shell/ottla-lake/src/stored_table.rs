@@ -174,7 +174,7 @@ impl<'a, E: Env> StoredTable<'a, E> {
     }
 
     /// The next version may be missing because it has expired already.
-    pub(crate) async fn check_newest(&self) -> LakeResult {
+    async fn check_newest(&self) -> LakeResult {
         let next = self.objects.get(&names::version(self.version() + 1), METADATA_BYTES).await?;
         if next.is_none() && self.version() >= self.expired_below().await? {
             Ok(())

@@ -129,7 +129,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             let has_work =
                 if is_fatal { self.reader.pending.count() > 0 } else { self.has_changes() };
             let mut added_files = 0;
-            if has_work && (is_last || self.is_commit_due()) {
+            if has_work && (is_last && !self.reader.is_in_doubt() || self.is_commit_due()) {
                 added_files = Box::pin(self.commit()).await?;
             }
             match failure {
@@ -155,7 +155,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
     /// Reads until nothing is left, or a commit is due. Few tables read at one time, so that each gets large files from a backlog.
     async fn read(&mut self) -> LakeResult {
         let lake = self.lake;
-        let commit_at = (self.reader.pending.count() > 0)
+        let commit_at = (self.reader.pending.count() > 0 && !self.reader.is_in_doubt())
             .then(|| self.committed_at + lake.options.commit_interval);
         tokio::select! {
             biased;
@@ -245,9 +245,12 @@ impl<'a, E: Env> TableWriter<'a, E> {
     }
 
     fn is_commit_due(&self) -> bool {
-        self.memory.must_release()
-            || self.reader.position.lost_offsets > self.table.state.metadata.position.lost_offsets
-                && !self.reader.has_more()
+        self.memory.must_release() || !self.reader.is_in_doubt() && self.is_commit_time()
+    }
+
+    fn is_commit_time(&self) -> bool {
+        self.reader.position.lost_offsets > self.table.state.metadata.position.lost_offsets
+            && !self.reader.has_more()
             || !self.history.has_caught_up && !self.reader.has_more()
             || self.lake.env.now().since(self.committed_at) >= self.lake.options.commit_interval
     }
@@ -258,7 +261,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         self.committed_at = self.lake.env.now();
         self.history.has_caught_up |= self.reader.pending.count() > 0 && !self.reader.has_more();
         self.find_schemas().await?;
-        self.table.check_newest().await?;
+        self.table.check_current().await?;
         let mut pending = std::mem::take(&mut self.reader.pending);
         let rows = pending.count();
         let position = self.reader.position.clone();

@@ -24,6 +24,7 @@ fn deleted_offsets_are_recorded_and_added_partitions_followed() {
         world.write(6).await;
         world.admin().delete_records(&TopicPartition::new("t", 0), 3).await.unwrap();
         world.admin().create_partitions(&"t".into(), 3, false).await.unwrap();
+        world.client.forget(&"t".into());
         world.send(2, 100, None).await;
         assert_eq!(world.copy(&store).await.lost_offsets, 2);
         let table = TableView::of(&store);

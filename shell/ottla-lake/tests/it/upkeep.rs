@@ -60,7 +60,8 @@ fn a_writer_with_a_fast_clock_deletes_nothing_early() {
             world.catch_up(&store).await;
             world.sim.jump_wall_clock("client", 86_400_000);
         }
-        assert_eq!(TableView::of(&store).files(9).len(), 9);
+        let table = TableView::of(&store);
+        assert_eq!((1..=table.version()).map(|version| table.files(version).len()).max(), Some(10));
     });
 }
 

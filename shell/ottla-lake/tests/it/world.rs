@@ -25,6 +25,8 @@ pub(crate) struct World<'a> {
     pub(crate) env: SimEnv,
     store_env: SimEnv,
     steady_clock: SimEnv,
+    /// The producer's client.
+    pub(crate) client: Client<SimEnv>,
     producer: Producer<SimEnv>,
     /// The keys of the acknowledged records count up to this.
     written: RefCell<usize>,
@@ -39,13 +41,15 @@ pub(crate) fn run(seed: u64, nodes: usize, scenario: impl AsyncFnOnce(&World<'_>
             .set("log.cleaner.backoff.ms", 1000);
         machines.start_all(&sim, &[]).await;
         let env = sim.node("client");
-        let producer = Producer::new(client(&env, &machines), ProducerOptions::default()).unwrap();
+        let client = client(&env, &machines);
+        let producer = Producer::new(client.clone(), ProducerOptions::default()).unwrap();
         let world = World {
             sim: &sim,
             machines,
             env,
             store_env: sim.node("store"),
             steady_clock: sim.node("clock"),
+            client,
             producer,
             written: RefCell::default(),
         };
@@ -65,7 +69,7 @@ pub(crate) fn options(until_caught_up: bool) -> LakeOptions {
     LakeOptions {
         topics: NameChoice::new(&["t".to_owned()], &[]).unwrap(),
         schemas: None,
-        commit_interval: Duration::from_millis(10),
+        commit_interval: Duration::from_millis(500),
         until_caught_up,
         stall_max: Duration::from_secs(300),
     }
