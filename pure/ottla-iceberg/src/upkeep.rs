@@ -43,7 +43,8 @@ pub fn next_merge(files: &[DataFile], table_rows: i64) -> Option<Range<usize>> {
             largest = largest.max(file.rows);
             end += 1;
         }
-        let is_old = files.len() - end >= 2 * MERGED_FILES_MAX;
+        // Under an uneven load, each ten files may have a large one. They are merged once they are old, if the first grows enough.
+        let is_old = files.len() - end >= 2 * MERGED_FILES_MAX && 4 * files[start].rows <= 3 * rows;
         (end - start == MERGED_FILES_MAX && (3 * largest <= rows || is_old)).then_some(start..end)
     })
 }
