@@ -10,7 +10,7 @@ use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::file::statistics::Statistics;
-use parquet::file::writer::SerializedFileWriter;
+use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
 use parquet::schema::types::{SchemaDescriptor, TypePtr};
 
 use crate::leaf::LeafBuffer;
@@ -54,8 +54,11 @@ pub fn merge(name: String, sources: &[EncodedFile]) -> Result<EncodedFile> {
     });
     let mut file = DataFileWriter::new(schema)?;
     for run in runs {
-        file.add_row_group(&mut |index, writer| {
-            run.iter().try_for_each(|group| copy_column(group.get_column_reader(index)?, writer))
+        file.add_row_group(&mut |index, mut column| {
+            run.iter().try_for_each(|group| {
+                copy_column(group.get_column_reader(index)?, column.untyped())
+            })?;
+            column.close()
         })?;
     }
     let merged = file.finish(name)?;
@@ -73,6 +76,9 @@ impl DataFileWriter {
             .set_compression(Compression::ZSTD(ZstdLevel::default()))
             .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
             .set_statistics_enabled(EnabledStatistics::Chunk)
+            .set_column_dictionary_enabled("kafka_offset".into(), false)
+            .set_column_dictionary_enabled("kafka_timestamp".into(), false)
+            .set_data_page_size_limit(PAGE_BYTES)
             .set_offset_index_disabled(true);
         for column in SchemaDescriptor::new(schema.clone()).columns() {
             // Bounds leave NaN out, which SQL takes for the largest number. So they would hide rows from a filter.
@@ -88,23 +94,19 @@ impl DataFileWriter {
         self.0.schema_descr().columns().iter().map(|column| LeafBuffer::new(column)).collect()
     }
 
-    pub(crate) fn add_leaves(&mut self, leaves: Vec<LeafBuffer>) -> Result<()> {
-        let mut leaves = leaves.into_iter();
-        self.add_row_group(&mut |_, writer| {
-            leaves.next().expect("each column has a leaf").write(writer).map(drop)
-        })
+    pub(crate) fn add_leaves(&mut self, leaves: &mut [LeafBuffer]) -> Result<()> {
+        self.add_row_group(&mut |index, column| leaves[index].write(column))
     }
 
     /// The library checks that all columns get the same number of rows.
     fn add_row_group(
         &mut self,
-        fill: &mut dyn FnMut(usize, &mut ColumnWriter<'_>) -> Result<()>,
+        fill: &mut dyn FnMut(usize, SerializedColumnWriter<'_>) -> Result<()>,
     ) -> Result<()> {
         let mut group = self.0.next_row_group()?;
         let mut index = 0;
-        while let Some(mut column) = group.next_column()? {
-            fill(index, column.untyped())?;
-            column.close()?;
+        while let Some(column) = group.next_column()? {
+            fill(index, column)?;
             index += 1;
         }
         group.close().map(drop)
@@ -198,6 +200,8 @@ fn copy_values<T: DataType>(
 
 /// Before compression.
 pub(crate) const ROW_GROUP_BYTES: usize = 8 << 20;
+/// A page of this size stays in the processor's cache while it is encoded and compressed.
+const PAGE_BYTES: usize = 256 << 10;
 /// A column with more distinct values is faster and smaller without a dictionary.
 const DICTIONARY_BYTES_MAX: usize = 64 << 10;
 /// The number of columns whose bounds a manifest has. Parquet's own footer has those of the others.

@@ -5,6 +5,7 @@ use parquet::basic::Type as PhysicalType;
 use parquet::column::writer::ColumnWriter;
 use parquet::data_type::ByteArray;
 use parquet::errors::{ParquetError, Result};
+use parquet::file::writer::SerializedColumnWriter;
 use parquet::schema::types::ColumnDescriptor;
 
 pub(crate) struct LeafBuffer {
@@ -100,8 +101,21 @@ impl LeafBuffer {
             + self.bytes.len()
     }
 
-    pub(crate) fn write(mut self, writer: &mut ColumnWriter<'_>) -> Result<usize> {
+    /// Writes the column, and empties this buffer. It keeps about the memory that these rows have needed, for the next ones.
+    pub(crate) fn write(&mut self, mut column: SerializedColumnWriter<'_>) -> Result<()> {
         let bytes = Bytes::from(std::mem::take(&mut self.bytes));
+        self.write_values(&bytes, column.untyped())?;
+        column.close()?;
+        self.bytes = bytes.try_into_mut().map(Vec::from).unwrap_or_default();
+        recycle(&mut self.bytes);
+        recycle(&mut self.numbers);
+        recycle(&mut self.definitions);
+        recycle(&mut self.repetitions);
+        self.rows = 0;
+        Ok(())
+    }
+
+    fn write_values(&self, bytes: &Bytes, writer: &mut ColumnWriter<'_>) -> Result<usize> {
         let definitions = Some(&self.definitions[..]);
         let repetitions = self.is_repeated.then_some(&self.repetitions[..]);
         let numbers = self.numbers.iter().copied();
@@ -138,4 +152,9 @@ impl LeafBuffer {
             }
         }
     }
+}
+
+fn recycle<T>(buffer: &mut Vec<T>) {
+    buffer.shrink_to(2 * buffer.len());
+    buffer.clear();
 }

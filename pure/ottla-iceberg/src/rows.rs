@@ -25,6 +25,8 @@ pub struct RowEncoder<'a> {
     plans: BTreeMap<(SchemaIdentifier, Vec<i32>), Result<ShreddingPlan, String>>,
     /// The index of the next record.
     next: usize,
+    /// The empty buffers of the last file.
+    leaves: Option<Vec<LeafBuffer>>,
     /// The table's schema, with the columns that these records add.
     pub schema: TableSchema,
     /// What the user should know about the new columns.
@@ -76,6 +78,7 @@ impl<'a> RowEncoder<'a> {
             known,
             plans,
             next: 0,
+            leaves: None,
             schema,
             notes,
             error_rows: 0,
@@ -96,8 +99,8 @@ impl<'a> RowEncoder<'a> {
         let left = self.records.count() - self.next;
         let end = self.next + left.div_ceil(left.div_ceil(rows_max).max(1));
         let mut file = DataFileWriter::new(parquet_schema::of(&self.schema)?)?;
+        let mut leaves = self.leaves.take().unwrap_or_else(|| file.empty_leaves());
         while self.next < end && file.bytes() < FILE_BYTES {
-            let mut leaves = file.empty_leaves();
             let mut unmeasured_bytes = 0;
             for row in 0..end - self.next {
                 let record = self.records.get(self.next);
@@ -112,8 +115,9 @@ impl<'a> RowEncoder<'a> {
                     }
                 }
             }
-            file.add_leaves(leaves)?;
+            file.add_leaves(&mut leaves)?;
         }
+        self.leaves = Some(leaves);
         file.finish(name)
     }
 

@@ -212,7 +212,7 @@ impl<'a> Shredder<'a> {
         }
     }
 
-    /// Members come in the order of the schema, but Protobuf leaves out those that are not set.
+    /// Members come in the order of the schema, but Protobuf leaves out those that are not set. Avro has all, so its names need no comparison.
     fn member(&mut self, name: &str) -> Result<(), PayloadError> {
         let open = self.open.last_mut().ok_or_else(misfit)?;
         let OpenValue { node, repetition, count } = *open;
@@ -224,7 +224,7 @@ impl<'a> Shredder<'a> {
         let rest = &members[count..];
         let skipped = rest
             .iter()
-            .position(|(own, _)| own == name)
+            .position(|(own, _)| self.format == SchemaFormat::Avro || own == name)
             .ok_or_else(|| PayloadError::new(format_args!("{name} has no column")))?;
         open.count += skipped + 1;
         self.next = Some((&rest[skipped].1, repetition));
