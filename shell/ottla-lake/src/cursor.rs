@@ -32,6 +32,11 @@ pub(crate) struct PartitionCursor {
     pub(crate) timestamp: i64,
     /// Since when the leader has rejected the position.
     pub(crate) rejected_since: Option<MonoTime>,
+    /// In a compacted topic, the offset from which the leader's epochs differ from the table's.
+    ///
+    /// A replica that was copied after a compaction knows only the epochs of the batches that were left. So this proves no truncation,
+    /// unless the leader has a record between this offset and the position. Otherwise a move of replicas would stop a healthy table.
+    pub(crate) diverges_at: Option<i64>,
 }
 
 /// Decides whether offsets without a record are a loss.
@@ -56,6 +61,8 @@ pub(crate) struct BatchReader<'a> {
     pub(crate) topic: &'a mut TopicPosition,
     pub(crate) pending: &'a mut PendingRecords,
     pub(crate) gaps: GapRule,
+    /// It only compares the first batch, and takes no record.
+    pub(crate) only_compares: bool,
 }
 
 impl PartitionCursor {
@@ -65,7 +72,9 @@ impl PartitionCursor {
 
     pub(crate) fn fetch_offset(&self, position: &PartitionPosition) -> i64 {
         match position.last_record {
-            Some((offset, _)) if !self.is_verified => offset,
+            Some((offset, _)) if !self.is_verified => {
+                offset.min(self.diverges_at.unwrap_or(offset))
+            }
             _ => position.offset,
         }
     }
@@ -77,7 +86,11 @@ impl PartitionCursor {
         session: LeaderSession,
         now_ms: i64,
     ) {
-        self.is_verified &= self.session.replace(session) == self.session;
+        if self.session.replace(session) != self.session {
+            self.is_verified = false;
+            self.diverges_at = None;
+        }
+        self.diverges_at = self.diverges_at.map(|offset| offset.max(answer.log_start_offset));
         if answer.last_stable_offset != self.last_stable_offset {
             self.held_since_ms = None;
         }
@@ -94,8 +107,15 @@ impl PartitionCursor {
         }
     }
 
+    /// Whether the comparison with the leader's log is still open, or has failed.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        !self.is_verified
+            && (self.is_available || self.rejected_since.is_some() || self.diverges_at.is_some())
+    }
+
     pub(crate) fn set_unavailable(&mut self) {
         self.is_available = false;
+        self.diverges_at = None;
         self.is_verified = false;
     }
 
@@ -152,11 +172,15 @@ impl BatchReader<'_> {
                 }
                 self.skip_to(header.next_offset());
                 let position = &mut self.topic.partitions[self.index];
-                if position.offset == header.next_offset() {
+                if position.offset == header.next_offset() && !self.only_compares {
+                    self.cursor.diverges_at = None;
                     position.epoch = header.partition_leader_epoch;
                 }
             }
             self.cursor.set_verified();
+            if self.only_compares {
+                break;
+            }
         }
         Ok(())
     }
@@ -169,10 +193,14 @@ impl BatchReader<'_> {
     ) -> Result<(), ReadFault> {
         let position = &self.topic.partitions[self.index];
         if record.offset < position.offset {
-            let differs = position.last_record.is_some_and(|(offset, fingerprint)| {
-                offset == record.offset && fingerprint != record.fingerprint().0
-            });
+            let differs = self.cursor.diverges_at.is_some_and(|offset| record.offset >= offset)
+                || position.last_record.is_some_and(|(offset, fingerprint)| {
+                    offset == record.offset && fingerprint != record.fingerprint().0
+                });
             return if differs { Err(ReadFault::OtherRecord(record.offset)) } else { Ok(()) };
+        }
+        if self.only_compares {
+            return Ok(());
         }
         self.skip_to(record.offset);
         if is_committed {
@@ -190,7 +218,7 @@ impl BatchReader<'_> {
     /// Moves past offsets that have no record.
     pub(crate) fn skip_to(&mut self, end: i64) {
         let position = &mut self.topic.partitions[self.index];
-        if end > position.offset {
+        if end > position.offset && !self.only_compares {
             let gap = std::mem::replace(&mut position.offset, end)..end;
             if self.gaps.is_loss(&gap, position.first_end) {
                 self.topic.add_loss(self.index as i32, gap);

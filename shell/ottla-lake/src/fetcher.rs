@@ -41,7 +41,6 @@ pub(crate) struct WantedPartition {
 pub(crate) type LeaderSession = (ConnectionIdentity, i32);
 
 impl<E: Env> TopicFetcher<'_, E> {
-    /// A position after the end of its epoch counts as out of range.
     pub(crate) async fn fetch(
         &self,
         wanted: Vec<WantedPartition>,
@@ -59,11 +58,10 @@ impl<E: Env> TopicFetcher<'_, E> {
                 error = self.until_fenced(leader, wanted[0].index) => Err(error),
                 answers = self.ask(leader, |version| self.request(&wanted, kind, max_bytes, version)) => answers,
             };
-            Vec::from_iter(wanted.iter().map(|&WantedPartition { index, offset, .. }| {
+            Vec::from_iter(wanted.iter().map(|&WantedPartition { index, .. }| {
                 let outcome = answers.as_mut().map_err(|error| error.clone()).and_then(|(all, connection)| match all.remove(&index) {
                     None => Err(self.failure(index, ErrorCode::LeaderNotAvailable.code())),
                     Some(answer) if answer.error_code != 0 => Err(self.failure(index, answer.error_code)),
-                    Some(answer) if (0..offset).contains(&answer.diverging_epoch.end_offset) => Err(self.failure(index, ErrorCode::OffsetOutOfRange.code())),
                     Some(answer) => Ok((answer, (connection.clone(), self.leaders[index].1))),
                 });
                 (index, outcome)

@@ -75,17 +75,18 @@ impl<'a, E: Env> TopicReader<'a, E> {
         let mut all = Vec::from_iter(0..self.cursors.len());
         all.sort_by_key(|index| self.cursors[*index].timestamp);
         let answers = self.fetcher.fetch(self.wanted(&all, FetchKind::Poll), FetchKind::Poll).await;
-        let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes();
+        let mut verified = Vec::new();
         let mut rejected = Vec::new();
         for (index, answer) in answers {
             match answer {
-                // A replica that was copied after a compaction lacks the epochs whose batches are all gone. The last record must tell.
-                Ok((answer, _))
+                Ok((answer, session))
                     if answer.diverging_epoch.end_offset >= 0
                         && self.tombstone_life_ms.is_some() =>
                 {
-                    self.position.partitions[index].epoch = -1;
-                    self.cursors[index].set_unavailable();
+                    let cursor = &mut self.cursors[index];
+                    cursor.set_unavailable();
+                    cursor.session = Some(session);
+                    cursor.diverges_at = Some(answer.diverging_epoch.end_offset);
                 }
                 Ok((answer, _)) if answer.diverging_epoch.end_offset >= 0 => rejected.push(index),
                 Ok((answer, session)) => {
@@ -97,7 +98,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
                         self.polled_ms,
                     );
                     if cursor.is_verified {
-                        self.take(index, &answer, bytes_max, false)?;
+                        verified.push((index, answer));
                     }
                 }
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
@@ -108,6 +109,10 @@ impl<'a, E: Env> TopicReader<'a, E> {
         }
         if !rejected.is_empty() {
             self.explain_rejections(&rejected).await?;
+        }
+        let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes();
+        for (index, answer) in verified {
+            self.take(index, &answer, bytes_max, false)?;
         }
         self.note_if_caught_up();
         Ok(())
@@ -168,6 +173,14 @@ impl<'a, E: Env> TopicReader<'a, E> {
         bytes_max: usize,
         is_response_empty: bool,
     ) -> LakeResult {
+        if !is_response_empty && answer.records.as_ref().is_none_or(|records| records.is_empty()) {
+            return Ok(());
+        }
+        let only_compares = self
+            .cursors
+            .iter()
+            .enumerate()
+            .any(|(other, cursor)| other != index && cursor.is_in_doubt());
         let gaps = GapRule {
             tombstone_life_ms: self.tombstone_life_ms,
             behind_ms: self.lake.env.wall_ms() - self.position.caught_up_ms,
@@ -180,6 +193,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
             topic: &mut self.position,
             pending: &mut self.pending,
             gaps,
+            only_compares,
         };
         if is_response_empty && gaps.tombstone_life_ms.is_some() && end >= offset {
             // Compaction has removed the last batches.
@@ -225,12 +239,10 @@ impl<'a, E: Env> TopicReader<'a, E> {
             + self.cursors.iter().filter(|cursor| cursor.was_ever_verified).count() as i64
     }
 
-    /// Whether a partition's first comparison is still open, or has failed. The table must then take no rows from the other
-    /// partitions, because this may be a copy of its cluster, and it could not return to the original afterwards.
+    /// While one partition is in doubt, the table takes no records from the others. This may be a copy of its cluster, and with one
+    /// row from there, the table could not return to the original.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.cursors.iter().any(|cursor| {
-            !cursor.was_ever_verified && (cursor.is_available || cursor.rejected_since.is_some())
-        })
+        self.cursors.iter().any(PartitionCursor::is_in_doubt)
     }
 
     /// Whether a leader has let this client read.
@@ -406,6 +418,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
 
     fn set_aside(&mut self, index: usize, error: Error) -> LakeResult {
         self.cursors[index].set_unavailable();
+        self.cursors[index].rejected_since = None;
         self.lake.client.forget(self.name);
         if !error.is_retriable() && error.code() != Some(ErrorCode::OffsetOutOfRange) {
             return Err(error.into());
@@ -428,7 +441,9 @@ impl<'a, E: Env> TopicReader<'a, E> {
             } else {
                 self.cursors[index].fetch_offset(position)
             };
-            WantedPartition { index, offset, last_epoch: position.epoch }
+            let last_epoch =
+                if self.cursors[index].diverges_at.is_some() { -1 } else { position.epoch };
+            WantedPartition { index, offset, last_epoch }
         }))
     }
 

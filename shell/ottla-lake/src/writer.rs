@@ -129,7 +129,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             let has_work =
                 if is_fatal { self.reader.pending.count() > 0 } else { self.has_changes() };
             let mut added_files = 0;
-            if has_work && (is_last && !self.reader.is_in_doubt() || self.is_commit_due()) {
+            if has_work && (is_last || self.is_commit_due()) {
                 added_files = Box::pin(self.commit()).await?;
             }
             match failure {
@@ -155,7 +155,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
     /// Reads until nothing is left, or a commit is due. Few tables read at one time, so that each gets large files from a backlog.
     async fn read(&mut self) -> LakeResult {
         let lake = self.lake;
-        let commit_at = (self.reader.pending.count() > 0 && !self.reader.is_in_doubt())
+        let commit_at = (self.reader.pending.count() > 0)
             .then(|| self.committed_at + lake.options.commit_interval);
         tokio::select! {
             biased;
@@ -168,6 +168,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             () = self.until_commit_is_due() => return Ok(()),
         };
         let mut step = self.reader.poll().await;
+        let mut has_read = false;
         loop {
             self.memory.set(self.reader.pending.memory_bytes());
             self.report();
@@ -177,10 +178,13 @@ impl<'a, E: Env> TableWriter<'a, E> {
             while self.reader.has_more() && lake.memory.free_bytes() == 0 && !self.must_commit() {
                 lake.env.sleep(MEMORY_PAUSE).await;
             }
-            if permit.is_none() || !self.reader.has_more() || self.must_commit() {
+            // A poll gets only one batch. Without a read after it, a table that waits long for its turns would fall behind.
+            let may_read = !has_read && lake.memory.free_bytes() > 0 || !self.must_commit();
+            if permit.is_none() || !self.reader.has_more() || !may_read {
                 return Ok(());
             }
             step = self.reader.read().await;
+            has_read = true;
         }
     }
 
@@ -236,6 +240,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         };
         let unrecorded_ms = self.reader.position.caught_up_ms - metadata.position.caught_up_ms;
         self.reader.has_access()
+            && (self.reader.pending.count() > 0 || !self.reader.is_in_doubt())
             && (self.reader.position.partitions != metadata.position.partitions
                 || self
                     .reader
@@ -245,12 +250,9 @@ impl<'a, E: Env> TableWriter<'a, E> {
     }
 
     fn is_commit_due(&self) -> bool {
-        self.memory.must_release() || !self.reader.is_in_doubt() && self.is_commit_time()
-    }
-
-    fn is_commit_time(&self) -> bool {
-        self.reader.position.lost_offsets > self.table.state.metadata.position.lost_offsets
-            && !self.reader.has_more()
+        self.memory.must_release()
+            || self.reader.position.lost_offsets > self.table.state.metadata.position.lost_offsets
+                && !self.reader.has_more()
             || !self.history.has_caught_up && !self.reader.has_more()
             || self.lake.env.now().since(self.committed_at) >= self.lake.options.commit_interval
     }

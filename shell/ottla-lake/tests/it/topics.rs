@@ -4,13 +4,17 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use ottla_client::admin::{ConfigChange, Resource};
-use ottla_client::{NewTopic, TopicPartition};
+use ottla_client::{NewTopic, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_env::store::Store;
 use ottla_iceberg::names;
 use ottla_iceberg::position::{LostRange, PartitionPosition};
 use ottla_lake::{LakeError, LakeOptions, SchemaAnswer, SchemaSource};
 use ottla_pattern::NameChoice;
+use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use ottla_schema::framing::{RecordPart, SchemaIdentifier};
 use ottla_schema::{ParsedSchema, SchemaFormat};
 
@@ -203,24 +207,42 @@ fn tables_that_wait_for_the_registry_say_so_and_hold_up_no_other() {
 }
 
 #[test]
-fn a_compacted_topic_continues_at_a_leader_that_lacks_the_epoch_of_the_position() {
-    run(1, 1, async |world, store| {
-        let changes = [ConfigChange::Set("cleanup.policy".into(), "compact".into())];
-        world.admin().alter_configs(&Resource::Topic("t".into()), &changes, false).await.unwrap();
-        world.write(2).await;
+fn a_compacted_topic_continues_at_a_replica_that_has_never_had_the_epoch_of_the_position() {
+    run(1, 3, async |world, store| {
+        let admin = world.admin();
+        let settings = [
+            ("cleanup.policy", "compact"),
+            ("max.compaction.lag.ms", "1000"),
+            ("min.insync.replicas", "1"),
+        ];
+        let changes = settings.map(|(key, value)| ConfigChange::Set(key.into(), value.into()));
+        admin.alter_configs(&Resource::Topic("t".into()), &changes, false).await.unwrap();
+        let brokers =
+            admin.describe_topic(&"t".into()).await.unwrap().partitions[0].replicas.clone();
+        let move_to = async |broker: i32| {
+            let partitions =
+                vec![ReassignablePartition { replicas: Some(vec![broker]), ..Default::default() }];
+            let topics =
+                vec![ReassignableTopic { name: "t".into(), partitions, ..Default::default() }];
+            let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+            admin.client().retry(Target::Controller, &request, |_| Ok(())).await.unwrap();
+            world.env.sleep(Duration::from_secs(10)).await;
+            assert_eq!(
+                admin.describe_topic(&"t".into()).await.unwrap().partitions[0].replicas,
+                [broker]
+            );
+        };
+        world.send(0, 1, Some(b"stays")).await;
+        move_to(brokers[1]).await;
+        world.send(0, 2, Some(b"is replaced")).await;
         world.catch_up(&store).await;
-        for _ in 0..2 {
-            world.sim.kill(world.machines[0].name());
-            world.machines.launch(world.sim, 0, &[]).spawn().await.unwrap();
+        move_to(brokers[2]).await;
+        for key in 2..6 {
+            world.send(0, key, Some(b"stays")).await;
+            world.env.sleep(Duration::from_secs(10)).await;
         }
-        world.write(2).await;
-        assert!(
-            world.admin().describe_topic(&"t".into()).await.unwrap().partitions[0].leader_epoch > 1
-        );
-        let mut metadata = TableView::of(&store).metadata(1);
-        metadata.position.partitions[0].epoch = 1;
-        store.put(&format!("t/{}", names::version(1)), metadata.encode().into()).await.unwrap();
+        move_to(brokers[0]).await;
         world.catch_up(&store).await;
-        assert_eq!(TableView::of(&store).keys(), world.written());
+        assert_eq!(TableView::of(&store).keys(), [1, 2, 2, 3, 4, 5]);
     });
 }
