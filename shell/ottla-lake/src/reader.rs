@@ -87,6 +87,10 @@ impl<'a, E: Env> TopicReader<'a, E> {
                     cursor.set_unavailable();
                     cursor.session = Some(session);
                     cursor.diverges_at = Some(answer.diverging_epoch.end_offset);
+                    tracing::warn!(
+                        "{}-{index} lacks the leader epoch of its table, as after compaction and a move, or after a restore",
+                        self.name
+                    );
                 }
                 Ok((answer, _)) if answer.diverging_epoch.end_offset >= 0 => rejected.push(index),
                 Ok((answer, session)) => {
@@ -388,12 +392,13 @@ impl<'a, E: Env> TopicReader<'a, E> {
         self.lake.client.forget(self.name);
         let starts = self.list_offsets(rejected, OffsetSpec::Earliest).await?;
         let now = self.lake.env.now();
+        let mut removed = Vec::new();
         for (index, start) in rejected.iter().copied().zip(starts) {
             let position = self.position.partitions[index];
             if position.offset < start {
-                self.position.add_loss(index as i32, position.offset..start);
-                self.position.partitions[index] =
-                    PartitionPosition::at_start_of(start..position.first_end);
+                removed.push((index, start));
+                self.cursors[index].set_unavailable();
+                self.cursors[index].rejected_since = None;
                 continue;
             }
             // A leader that has been replaced has a short log too, until it is fenced.
@@ -412,6 +417,14 @@ impl<'a, E: Env> TopicReader<'a, E> {
             }
             self.cursors[index].set_unavailable();
             self.obstacle.get_or_insert(Error::Invalid(finding));
+        }
+        // A copy of the cluster may have removed records that the original still has.
+        if !self.is_in_doubt() {
+            for (index, start) in removed {
+                let PartitionPosition { offset, first_end, .. } = self.position.partitions[index];
+                self.position.add_loss(index as i32, offset..start);
+                self.position.partitions[index] = PartitionPosition::at_start_of(start..first_end);
+            }
         }
         Ok(())
     }

@@ -73,6 +73,8 @@ fn a_topic_with_another_history_stops_its_table_unchanged() {
         world.write(4).await;
         world.catch_up(&store).await;
         world.write(4).await;
+        // Not even this loss may be recorded.
+        world.admin().delete_records(&TopicPartition::new("t", 0), 3).await.unwrap();
         let refuses = async |words: &str| {
             let before = store.objects();
             let failure = world.copy(&store).await.failure.unwrap().to_string();
