@@ -123,6 +123,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             let is_fatal = failure.as_ref().is_some_and(|error| !self.history.waits_for(error));
             let is_finished = lake.options.until_caught_up
                 && self.reader.has_access()
+                && !self.reader.is_in_doubt()
                 && self.reader.unfinished_partition().is_none();
             let is_last = is_fatal || is_finished || lake.is_stopping();
             // After a fatal error, the records that were read before it may exist nowhere else.
