@@ -216,7 +216,7 @@ impl BatchReader<'_> {
     }
 
     /// Moves past offsets that have no record.
-    pub(crate) fn skip_to(&mut self, end: i64) {
+    fn skip_to(&mut self, end: i64) {
         let position = &mut self.topic.partitions[self.index];
         if end > position.offset && !self.only_compares {
             let gap = std::mem::replace(&mut position.offset, end)..end;

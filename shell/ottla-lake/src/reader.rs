@@ -199,9 +199,8 @@ impl<'a, E: Env> TopicReader<'a, E> {
             gaps,
             only_compares,
         };
-        if is_response_empty && gaps.tombstone_life_ms.is_some() && end >= offset {
-            // Compaction has removed the last batches.
-            batches.skip_to(end);
+        if is_response_empty && gaps.tombstone_life_ms.is_some() && end == offset {
+            // No batch is left to compare. The position never moves for an empty response, which does not prove that records are gone.
             batches.cursor.set_verified();
         }
         match batches.take(answer, bytes_max) {
