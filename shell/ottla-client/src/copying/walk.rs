@@ -11,7 +11,7 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
 use ottla_protocol::records::Record;
 
 use super::committed::committed_records;
@@ -111,13 +111,31 @@ impl<'a, E: Env> RecordWalk<'a, E> {
         let env = self.client.env();
         let deadline = env.now() + self.client.options().api_timeout;
         loop {
-            match fetch(self.client, &self.partition, self.rest.start, self.fetch_bytes).await {
+            match self.fetch_once().await {
                 Err(error) if error.is_retriable() && env.now() < deadline => {
                     env.sleep(RETRY_PAUSE).await;
                 }
                 fetched => return fetched,
             }
         }
+    }
+
+    /// Apache Kafka answers without records and without an error if its remote storage is slow or over its quota. So only an empty
+    /// answer from the local log shows that no record is left. Otherwise the walk would skip all remaining records.
+    async fn fetch_once(&self) -> Result<PartitionData> {
+        let RecordWalk { client, partition, .. } = self;
+        let from = self.rest.start;
+        let fetched = fetch(client, partition, from, self.fetch_bytes).await?;
+        if from < fetched.last_stable_offset
+            && fetched.records.as_ref().is_none_or(|bytes| bytes.is_empty())
+            && client.version::<ListOffsetsRequest>(leader(client, partition).await?).await?
+                >= EARLIEST_LOCAL_VERSION
+            && from < offset(client, partition, EARLIEST_LOCAL, Isolation::ReadUncommitted).await?
+        {
+            let doing = format!("a read of {partition} from remote storage");
+            return Err(Error::Timeout { doing, after: client.options().api_timeout });
+        }
+        Ok(fetched)
     }
 }
 
@@ -293,6 +311,9 @@ pub fn digest_of(value: &impl Hash) -> u64 {
 
 /// A separate connection for these fetches, so that a large response does not delay other requests.
 const WALK_LANE: Lane = Lane(4);
+/// Asks for the local log start offset (KIP-405).
+const EARLIEST_LOCAL: OffsetSpec = OffsetSpec::Timestamp(-4);
+const EARLIEST_LOCAL_VERSION: i16 = 8;
 const WALK_BYTES_MIN: i32 = 32 << 10;
 const WALK_BYTES_MAX: i32 = 1 << 20;
 pub const MARKERS_MAX: Duration = Duration::from_secs(5);

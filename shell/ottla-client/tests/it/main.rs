@@ -10,4 +10,5 @@ mod stuck;
 mod surveys;
 mod transactions;
 mod waits;
+mod walk;
 mod world;
