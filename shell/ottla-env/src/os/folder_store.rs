@@ -307,6 +307,10 @@ fn failure(error: io::Error) -> StoreError {
         ErrorKind::AlreadyExists => StoreFault::Exists,
         ErrorKind::PermissionDenied => StoreFault::Denied,
         ErrorKind::NotADirectory | ErrorKind::ReadOnlyFilesystem => StoreFault::Unusable,
+        ErrorKind::CrossesDevices => {
+            let text = "the store's folders must all be on one file system; move the link or the mount to the folder that the URL names";
+            return StoreError::new(StoreFault::Unusable, text);
+        }
         _ => StoreFault::Failed,
     };
     StoreError::new(fault, error.to_string())
