@@ -1,12 +1,12 @@
 //! Writes a Parquet file, from new rows or by merging others.
 
 use bytes::Bytes;
-use parquet::basic::{Compression, Type as PhysicalType, ZstdLevel};
+use parquet::basic::{Compression, Encoding, PageType, Type as PhysicalType, ZstdLevel};
 use parquet::column::reader::{ColumnReader, get_typed_column_reader};
 use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
 use parquet::data_type::DataType;
 use parquet::errors::{ParquetError, Result};
-use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::metadata::{PageEncodingStats, RowGroupMetaData};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::file::statistics::Statistics;
@@ -52,7 +52,7 @@ pub fn merge(name: String, sources: &[EncodedFile]) -> Result<EncodedFile> {
         }
         fits
     });
-    let mut file = DataFileWriter::new(schema)?;
+    let mut file = DataFileWriter::new(schema, &[])?;
     for run in runs {
         file.add_row_group(&mut |index, mut column| {
             run.iter().try_for_each(|group| {
@@ -71,7 +71,8 @@ pub fn merge(name: String, sources: &[EncodedFile]) -> Result<EncodedFile> {
 pub(crate) struct DataFileWriter(SerializedFileWriter<Vec<u8>>);
 
 impl DataFileWriter {
-    pub(crate) fn new(schema: TypePtr) -> Result<DataFileWriter> {
+    /// The columns with the indexes in `plain_leaves` get no dictionary.
+    pub(crate) fn new(schema: TypePtr, plain_leaves: &[usize]) -> Result<DataFileWriter> {
         let mut properties = WriterProperties::builder()
             .set_compression(Compression::ZSTD(ZstdLevel::default()))
             .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
@@ -80,7 +81,12 @@ impl DataFileWriter {
             .set_column_dictionary_enabled("kafka_timestamp".into(), false)
             .set_data_page_size_limit(PAGE_BYTES)
             .set_offset_index_disabled(true);
-        for column in SchemaDescriptor::new(schema.clone()).columns() {
+        let descriptor = SchemaDescriptor::new(schema.clone());
+        for index in plain_leaves {
+            properties = properties
+                .set_column_dictionary_enabled(descriptor.column(*index).path().clone(), false);
+        }
+        for column in descriptor.columns() {
             // Bounds leave NaN out, which SQL takes for the largest number. So they would hide rows from a filter.
             if matches!(column.physical_type(), PhysicalType::FLOAT | PhysicalType::DOUBLE) {
                 properties = properties
@@ -110,6 +116,19 @@ impl DataFileWriter {
             index += 1;
         }
         group.close().map(drop)
+    }
+
+    /// The indexes of the columns that have values outside of a dictionary in the last row group.
+    pub(crate) fn plain_leaves(&self) -> Vec<usize> {
+        let columns = self.0.flushed_row_groups().last().map_or(&[][..], RowGroupMetaData::columns);
+        let is_plain = |pages: &PageEncodingStats| {
+            pages.page_type == PageType::DATA_PAGE && pages.encoding == Encoding::PLAIN
+        };
+        (0..columns.len())
+            .filter(|index| {
+                columns[*index].page_encoding_stats().is_some_and(|all| all.iter().any(is_plain))
+            })
+            .collect()
     }
 
     pub(crate) fn bytes(&self) -> usize {

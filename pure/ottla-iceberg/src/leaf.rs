@@ -40,7 +40,7 @@ impl LeafBuffer {
     }
 
     /// Without a value, this adds a null or an empty list.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push_levels(&mut self, definition: i16, repetition: i16) {
         self.definitions.push(definition);
         if self.is_repeated {
@@ -49,7 +49,7 @@ impl LeafBuffer {
         self.rows += usize::from(repetition == 0);
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push_number(&mut self, number: i64, repetition: i16) {
         self.push_levels(self.defined, repetition);
         self.numbers.push(number);

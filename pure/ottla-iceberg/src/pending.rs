@@ -14,7 +14,9 @@ pub struct PendingRecords {
     chunk_bytes: usize,
     entries: Vec<PendingEntry>,
     /// The schemas that the records seem to name.
-    pub identifiers: BTreeSet<(RecordPart, SchemaIdentifier)>,
+    pub(crate) identifiers: BTreeSet<(RecordPart, SchemaIdentifier)>,
+    /// Those of them that the caller has not looked up yet.
+    pub new_identifiers: Vec<(RecordPart, SchemaIdentifier)>,
 }
 
 #[derive(Clone, Copy)]
@@ -38,12 +40,10 @@ pub(crate) struct PendingRecord<'a> {
 
 impl PendingRecords {
     pub fn push(&mut self, partition: i32, record: &RecordRef<'_>) {
-        let headers = || record.headers().flat_map(|(name, value)| [Some(name), value]);
         let size = |field: Option<&[u8]>| LENGTH_BYTES_MAX + field.map_or(0, <[u8]>::len);
-        let bytes = size(record.key)
-            + size(record.value)
-            + LENGTH_BYTES_MAX
-            + headers().map(size).sum::<usize>();
+        let header_bytes: usize =
+            record.headers().map(|(name, value)| size(Some(name)) + size(value)).sum();
+        let bytes = size(record.key) + size(record.value) + LENGTH_BYTES_MAX + header_bytes;
         if self.chunks.last().is_none_or(|last| last.capacity() - last.len() < bytes) {
             let capacity = self.chunk_bytes.min(CHUNK_BYTES_MAX).max(bytes);
             self.chunks.push(Vec::with_capacity(capacity));
@@ -61,12 +61,16 @@ impl PendingRecords {
         put_field(chunk, record.key);
         put_field(chunk, record.value);
         put_zigzag(chunk, record.headers_count as i64);
-        headers().for_each(|field| put_field(chunk, field));
+        for (name, value) in record.headers() {
+            put_field(chunk, Some(name));
+            put_field(chunk, value);
+        }
         for (part, bytes) in [(RecordPart::Key, record.key), (RecordPart::Value, record.value)] {
             if let Some(framed) =
                 bytes.and_then(|bytes| framing::unframe(part, bytes, record.headers()))
+                && self.identifiers.insert((part, framed.identifier))
             {
-                self.identifiers.insert((part, framed.identifier));
+                self.new_identifiers.push((part, framed.identifier));
             }
         }
     }
@@ -84,6 +88,7 @@ impl PendingRecords {
         self.entries.sort_by_key(|entry| entry.timestamp);
     }
 
+    #[inline(always)]
     pub(crate) fn get(&self, index: usize) -> PendingRecord<'_> {
         let PendingEntry { timestamp, offset, partition, chunk, start } = self.entries[index];
         let mut rest = &self.chunks[chunk as usize][start as usize..];
@@ -105,17 +110,20 @@ impl<'a> PendingRecord<'a> {
         if part == RecordPart::Key { self.key } else { self.value }
     }
 
+    #[inline(always)]
     pub(crate) fn framed(&self, part: RecordPart) -> Option<FramedPayload<'a>> {
         framing::unframe(part, self.part(part)?, self.headers())
     }
 }
 
+#[inline(always)]
 fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
     put_zigzag(out, field.map_or(-1, |bytes| bytes.len() as i64));
     out.extend_from_slice(field.unwrap_or_default());
 }
 
 /// Takes a length, and as many bytes. `None` if the length is negative, or the bytes are missing.
+#[inline(always)]
 pub(crate) fn take_field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_zigzag(rest)?).ok()?;
     rest.split_off(..length)

@@ -27,6 +27,8 @@ pub struct RowEncoder<'a> {
     next: usize,
     /// The empty buffers of the last file.
     leaves: Option<Vec<LeafBuffer>>,
+    /// The leaves whose dictionary has overflowed in an earlier file.
+    plain_leaves: Vec<usize>,
     /// The table's schema, with the columns that these records add.
     pub schema: TableSchema,
     /// What the user should know about the new columns.
@@ -51,20 +53,13 @@ impl<'a> RowEncoder<'a> {
     ) -> RowEncoder<'a> {
         let mut schema = current.clone();
         let mut notes = Vec::new();
-        // In the order of their ids, so that the older of two types gets the plain name.
-        let mut used = BTreeMap::new();
-        for index in 0..records.count() {
-            if let Some(framed) = records.get(index).framed(RecordPart::Value)
-                && let Some(Ok(parsed)) = known.get(&(RecordPart::Value, framed.identifier))
-                && let Ok((path, _)) = framed.split(parsed.format())
-            {
-                used.insert((framed.identifier, path), parsed);
-            }
-        }
-        let mappings = Vec::from_iter(used.into_iter().filter_map(|(key, parsed)| {
-            let mapping = ValueMapping::new(&parsed.type_tree(&key.1)?, &mut schema, &mut notes);
-            Some((key, mapping))
-        }));
+        let mappings = Vec::from_iter(value_schemas(records, known).into_iter().filter_map(
+            |(key, parsed)| {
+                let mapping =
+                    ValueMapping::new(&parsed.type_tree(&key.1)?, &mut schema, &mut notes);
+                Some((key, mapping))
+            },
+        ));
         schema.schema_id += i32::from(schema != *current);
         let plans = mappings
             .into_iter()
@@ -79,6 +74,7 @@ impl<'a> RowEncoder<'a> {
             plans,
             next: 0,
             leaves: None,
+            plain_leaves: Vec::new(),
             schema,
             notes,
             error_rows: 0,
@@ -98,7 +94,7 @@ impl<'a> RowEncoder<'a> {
     ) -> Result<EncodedFile, ParquetError> {
         let left = self.records.count() - self.next;
         let end = self.next + left.div_ceil(left.div_ceil(rows_max).max(1));
-        let mut file = DataFileWriter::new(parquet_schema::of(&self.schema)?)?;
+        let mut file = DataFileWriter::new(parquet_schema::of(&self.schema)?, &self.plain_leaves)?;
         let mut leaves = self.leaves.take().unwrap_or_else(|| file.empty_leaves());
         while self.next < end && file.bytes() < FILE_BYTES {
             let mut unmeasured_bytes = 0;
@@ -118,6 +114,7 @@ impl<'a> RowEncoder<'a> {
             file.add_leaves(&mut leaves)?;
         }
         self.leaves = Some(leaves);
+        self.plain_leaves = file.plain_leaves();
         file.finish(name)
     }
 
@@ -209,6 +206,7 @@ impl<'a> RowEncoder<'a> {
             .map_err(|error| error.to_string())
     }
 
+    #[inline(always)]
     fn schema_of(
         &self,
         record: &PendingRecord<'a>,
@@ -230,6 +228,33 @@ impl<'a> PlainCells<'a> {
             _ => PlainCells { text: None, bytes },
         }
     }
+}
+
+/// The schemas of the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.
+fn value_schemas<'a>(
+    records: &PendingRecords,
+    known: &'a KnownSchemas,
+) -> BTreeMap<(SchemaIdentifier, Vec<i32>), &'a ParsedSchema> {
+    let mut used = BTreeMap::new();
+    let mut has_paths = false;
+    for named in records.identifiers.iter().filter(|(part, _)| *part == RecordPart::Value) {
+        match known.get(named) {
+            Some(Ok(parsed)) if parsed.format() == SchemaFormat::Protobuf => has_paths = true,
+            Some(Ok(parsed)) => drop(used.insert((named.1, Vec::new()), parsed)),
+            _ => {}
+        }
+    }
+    if has_paths {
+        for index in 0..records.count() {
+            if let Some(framed) = records.get(index).framed(RecordPart::Value)
+                && let Some(Ok(parsed)) = known.get(&(RecordPart::Value, framed.identifier))
+                && let Ok((path, _)) = framed.split(parsed.format())
+            {
+                used.insert((framed.identifier, path), parsed);
+            }
+        }
+    }
+    used
 }
 
 /// A Java long looks as if it named a schema. So such a key always keeps its bytes, and it is no error if it does not decode.

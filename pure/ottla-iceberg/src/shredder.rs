@@ -172,7 +172,9 @@ struct OpenJson {
     depth: usize,
 }
 
+// The paths for a member and a scalar are inlined into the decoder, so that no step has to be built in memory.
 impl ValueVisitor for Shredder<'_> {
+    #[inline(always)]
     fn visit(&mut self, step: ValueStep<'_>) -> Result<(), PayloadError> {
         match step {
             ValueStep::BeginBranch { is_optional: true, .. }
@@ -180,23 +182,40 @@ impl ValueVisitor for Shredder<'_> {
             _ if self.json.is_some() => self.add_to_json(step),
             ValueStep::Member { name, .. } => self.member(name),
             ValueStep::EndObject | ValueStep::EndList => self.end(),
-            _ => self.begin(step),
+            ValueStep::Scalar(value) => self.scalar(value),
+            _ => self.next_node().and_then(|(node, repetition)| self.begin(node, repetition, step)),
         }
     }
 }
 
 impl<'a> Shredder<'a> {
-    fn begin(&mut self, step: ValueStep<'_>) -> Result<(), PayloadError> {
-        let (node, repetition) =
-            self.next.take().or_else(|| self.open.last_mut()?.next_element()).ok_or_else(misfit)?;
-        match (&node.kind, step) {
-            (_, ValueStep::Scalar(ScalarValue::Null)) => {
+    #[inline(always)]
+    fn next_node(&mut self) -> Result<(&'a PlanNode, i16), PayloadError> {
+        self.next.take().or_else(|| self.open.last_mut()?.next_element()).ok_or_else(misfit)
+    }
+
+    #[inline(always)]
+    fn scalar(&mut self, value: ScalarValue<'_>) -> Result<(), PayloadError> {
+        let (node, repetition) = self.next_node()?;
+        match (&node.kind, value) {
+            (_, ScalarValue::Null) => {
                 self.add_nulls(node.leaves.clone(), (node.definition - 1).max(0), repetition)
             }
-            (NodeKind::Primitive(of), ValueStep::Scalar(value)) => {
+            (NodeKind::Primitive(of), _) => {
                 add_scalar(&mut self.leaves[node.leaves.start], *of, value, repetition)
                     .ok_or_else(misfit)
             }
+            _ => self.begin(node, repetition, ValueStep::Scalar(value)),
+        }
+    }
+
+    fn begin(
+        &mut self,
+        node: &'a PlanNode,
+        repetition: i16,
+        step: ValueStep<'_>,
+    ) -> Result<(), PayloadError> {
+        match (&node.kind, step) {
             (NodeKind::Json, _) => {
                 let visitor = JsonVisitor::new(self.format, JsonStyle::Plain, self.payload_bytes);
                 self.json =
@@ -212,8 +231,23 @@ impl<'a> Shredder<'a> {
         }
     }
 
-    /// Members come in the order of the schema, but Protobuf leaves out those that are not set. Avro has all, so its names need no comparison.
+    /// Avro has all members in the order of the schema, so their names need no comparison.
+    #[inline(always)]
     fn member(&mut self, name: &str) -> Result<(), PayloadError> {
+        if self.format == SchemaFormat::Avro
+            && let Some(open) = self.open.last_mut()
+            && let NodeKind::Struct { members, .. } = &open.node.kind
+            && let Some((_, member)) = members.get(open.count)
+        {
+            open.count += 1;
+            self.next = Some((member, open.repetition));
+            return Ok(());
+        }
+        self.named_member(name)
+    }
+
+    /// Takes the key of a map, or a field of Protobuf, which leaves out the fields that are not set.
+    fn named_member(&mut self, name: &str) -> Result<(), PayloadError> {
         let open = self.open.last_mut().ok_or_else(misfit)?;
         let OpenValue { node, repetition, count } = *open;
         let NodeKind::Struct { members, .. } = &node.kind else {
@@ -224,7 +258,7 @@ impl<'a> Shredder<'a> {
         let rest = &members[count..];
         let skipped = rest
             .iter()
-            .position(|(own, _)| self.format == SchemaFormat::Avro || own == name)
+            .position(|(own, _)| own == name)
             .ok_or_else(|| PayloadError::new(format_args!("{name} has no column")))?;
         open.count += skipped + 1;
         self.next = Some((&rest[skipped].1, repetition));
@@ -303,6 +337,7 @@ impl<'a> OpenValue<'a> {
 }
 
 /// `None` if the value does not fit.
+#[inline(always)]
 fn add_scalar(
     leaf: &mut LeafBuffer,
     of: Primitive,
@@ -315,9 +350,7 @@ fn add_scalar(
         }
         // These are an enum's number without a symbol, and a decimal with too many digits.
         (Primitive::String, ScalarValue::Int(_) | ScalarValue::Decimal { .. }) => {
-            let mut visitor = JsonVisitor::new(SchemaFormat::Avro, JsonStyle::Plain, 0);
-            visitor.visit(ValueStep::Scalar(value)).ok()?;
-            leaf.push_bytes(visitor.json.text.trim_matches('"').as_bytes(), repetition);
+            leaf.push_bytes(digits(value)?.as_bytes(), repetition)
         }
         (Primitive::Binary, ScalarValue::Bytes(bytes)) => leaf.push_bytes(bytes, repetition),
         (Primitive::Decimal { .. }, _) => {
@@ -328,6 +361,7 @@ fn add_scalar(
     Some(())
 }
 
+#[inline(always)]
 fn number(of: Primitive, value: ScalarValue<'_>) -> Option<i64> {
     const MICROS_PER_DAY: i64 = 86_400_000_000;
     let micros = |count: i128, unit_nanos: i64| match unit_nanos {
@@ -355,6 +389,12 @@ fn number(of: Primitive, value: ScalarValue<'_>) -> Option<i64> {
         ) => micros(count, unit_nanos).filter(|micros| *micros >= TIMESTAMP_MICROS_MIN),
         _ => None,
     }
+}
+
+fn digits(value: ScalarValue<'_>) -> Option<String> {
+    let mut visitor = JsonVisitor::new(SchemaFormat::Avro, JsonStyle::Plain, 0);
+    visitor.visit(ValueStep::Scalar(value)).ok()?;
+    Some(visitor.json.text.trim_matches('"').to_owned())
 }
 
 fn unscaled(value: ScalarValue<'_>) -> Option<i128> {

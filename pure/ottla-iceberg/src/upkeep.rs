@@ -72,9 +72,14 @@ impl TableMetadata {
     /// The oldest version that a reader may still use. `written_ms` has the time of each version, by the store's clock.
     ///
     /// A reader takes the version from the hint, which may be one behind after a crash. So the version before the one that was current
-    /// an hour ago must stay. The hour ends at this version's own time, so that a writer with a wrong clock deletes nothing early.
-    pub fn oldest_needed_version(&self, written_ms: &BTreeMap<i64, i64>) -> Option<i64> {
-        let now_ms = written_ms.get(&self.version)?;
+    /// an hour ago must stay. The hour ends `age_ms` after this version's own time. The writer measures that with its monotonic clock, so
+    /// that a wrong wall clock deletes nothing early.
+    pub fn oldest_needed_version(
+        &self,
+        written_ms: &BTreeMap<i64, i64>,
+        age_ms: i64,
+    ) -> Option<i64> {
+        let now_ms = written_ms.get(&self.version)? + age_ms;
         let (current_then, _) =
             written_ms.iter().take_while(|(_, ms)| now_ms - **ms > RETENTION_MS).last()?;
         let second_snapshot =

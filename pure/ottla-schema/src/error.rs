@@ -26,21 +26,30 @@ impl fmt::Display for SchemaError {
 impl std::error::Error for SchemaError {}
 
 /// A payload, or the JSON for one, does not fit its schema.
+// Each step of a walk returns a result with this error. With the box, that result fits a register.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PayloadError {
+pub struct PayloadError(Box<FieldProblem>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct FieldProblem {
     field: String,
     problem: String,
 }
 
 impl PayloadError {
+    #[cold]
+    #[inline(never)]
     pub fn new(problem: impl fmt::Display) -> Self {
-        Self { field: String::new(), problem: shortened(&problem.to_string(), MAX_MESSAGE_BYTES) }
+        Self(Box::new(FieldProblem {
+            field: String::new(),
+            problem: shortened(&problem.to_string(), MAX_MESSAGE_BYTES),
+        }))
     }
 
     /// Puts the name of the enclosing field in front of the path.
     pub(crate) fn in_field(mut self, name: &str) -> Self {
-        let dot = if self.field.is_empty() || self.field.starts_with('[') { "" } else { "." };
-        self.field = format!("{}{dot}{}", shortened(name, MAX_NAME_BYTES), self.field);
+        let dot = if self.0.field.is_empty() || self.0.field.starts_with('[') { "" } else { "." };
+        self.0.field = format!("{}{dot}{}", shortened(name, MAX_NAME_BYTES), self.0.field);
         self
     }
 
@@ -51,16 +60,16 @@ impl PayloadError {
 
     /// Path of the field, such as `lines[2].price`. It is empty for the payload as a whole.
     pub fn field(&self) -> &str {
-        &self.field
+        &self.0.field
     }
 }
 
 impl fmt::Display for PayloadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.field.is_empty() {
-            write!(f, "field {}: ", shortened(&self.field, MAX_MESSAGE_BYTES))?;
+        if !self.0.field.is_empty() {
+            write!(f, "field {}: ", shortened(&self.0.field, MAX_MESSAGE_BYTES))?;
         }
-        f.write_str(&self.problem)
+        f.write_str(&self.0.problem)
     }
 }
 

@@ -39,9 +39,20 @@ pub struct FramedPayload<'a> {
     whole: &'a [u8],
 }
 
-/// Finds the schema that the `bytes` of a key or value name. The record's last header for this part goes before a prefix.
-#[inline]
+/// Like [`unframe_any_id`], for a reader that has to guess. Each small Java long would look as if it had the id 0.
+#[inline(always)]
 pub fn unframe<'a>(
+    part: RecordPart,
+    bytes: &'a [u8],
+    headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+) -> Option<FramedPayload<'a>> {
+    unframe_any_id(part, bytes, headers)
+        .filter(|framed| !matches!(framed.identifier, SchemaIdentifier::Id(..=0)))
+}
+
+/// Finds the schema that the `bytes` of a key or value name. The record's last header for this part goes before a prefix.
+#[inline(always)]
+pub fn unframe_any_id<'a>(
     part: RecordPart,
     bytes: &'a [u8],
     headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
@@ -51,7 +62,7 @@ pub fn unframe<'a>(
     let (identifier, rest) =
         match (header.and_then(|(_, value)| header_guid(value?)), schema_id(bytes)) {
             (Some((guid, rest)), _) => (SchemaIdentifier::Guid(guid), rest),
-            (None, Some((id @ 1.., rest))) => (SchemaIdentifier::Id(id), rest),
+            (None, Some((id, rest))) => (SchemaIdentifier::Id(id), rest),
             _ => return None,
         };
     Some(FramedPayload { identifier, rest, whole: bytes })
@@ -59,6 +70,7 @@ pub fn unframe<'a>(
 
 impl<'a> FramedPayload<'a> {
     /// Returns Protobuf's message path, and the payload.
+    #[inline]
     pub fn split(&self, format: SchemaFormat) -> Result<(Vec<i32>, &'a [u8]), PayloadError> {
         let (path, rest) = message_path(format, self.rest)?;
         Ok((
@@ -70,6 +82,7 @@ impl<'a> FramedPayload<'a> {
 
 /// Splits a zero byte and four bytes of id from the rest. Other data can look like this too: an id proves nothing until
 /// the registry knows it.
+#[inline]
 pub fn schema_id(bytes: &[u8]) -> Option<(i32, &[u8])> {
     let (id, rest) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
     Some((i32::from_be_bytes(*id), rest))
@@ -82,6 +95,7 @@ pub fn header_guid(header: &[u8]) -> Option<([u8; 16], &[u8])> {
 }
 
 /// Splits Protobuf's message path from the bytes after an id or a guid. The other formats have an empty path.
+#[inline]
 pub fn message_path(
     format: SchemaFormat,
     mut rest: &[u8],
@@ -128,6 +142,7 @@ pub fn frame(id: i32, format: SchemaFormat, path: &[i32], payload: &[u8]) -> Vec
 }
 
 /// Takes a number of at most 64 bits in groups of seven.
+#[inline]
 pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for (index, byte) in bytes.iter().enumerate().take(10) {
@@ -141,10 +156,12 @@ pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 /// Takes one of Avro's ints or longs.
+#[inline]
 pub fn take_zigzag(bytes: &mut &[u8]) -> Option<i64> {
     take_varint(bytes).map(|number| (number >> 1) as i64 ^ -((number & 1) as i64))
 }
 
+#[inline]
 pub fn put_zigzag(out: &mut Vec<u8>, number: i64) {
     let mut rest = ((number << 1) ^ (number >> 63)) as u64;
     while rest >= 0x80 {

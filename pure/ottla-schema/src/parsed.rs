@@ -290,7 +290,7 @@ impl ParsedSchema {
         &self,
         path: &[i32],
         payload: &[u8],
-        visitor: &mut dyn ValueVisitor,
+        visitor: &mut impl ValueVisitor,
     ) -> Result<(), PayloadError> {
         contained(PayloadError::new, || match &self.model {
             SchemaModel::Avro(schema) => schema.walk(payload, visitor),

@@ -66,6 +66,7 @@ pub enum ScalarValue<'a> {
 }
 
 impl ValueStep<'_> {
+    #[inline]
     pub(crate) fn member(name: &str) -> ValueStep<'_> {
         ValueStep::Member { name, json_name: name, is_set: true }
     }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use ottla_client::ConsumedRecord;
 use ottla_http::work::{self, HttpWork, SHORT_BYTES_MAX};
 pub use ottla_schema::framing::RecordPart;
+use ottla_schema::framing::SchemaIdentifier;
 use ottla_schema::{JsonStyle, SchemaFormat, TypedJson, framing};
 use serde_json::value::RawValue;
 
@@ -196,17 +197,13 @@ pub async fn decode_in(
     part: RecordPart,
 ) -> Result<(SchemaFormat, TypedJson), DecodeFault> {
     let bytes = bytes_of(record, part).map_or(&[][..], |bytes| bytes);
-    let name = if part == RecordPart::Key { framing::KEY_HEADER } else { framing::VALUE_HEADER };
-    let header = record.headers.iter().rfind(|(own, _)| own == name);
-    let in_header = header.and_then(|(_, value)| framing::header_guid(value.as_ref()?));
-    let (name, rest) = match (in_header, framing::schema_id(bytes)) {
-        (Some((guid, rest)), _) => (SchemaName::Guid(guid), rest),
-        (None, Some((id, rest))) => (SchemaName::Id(id, part == RecordPart::Key), rest),
-        (None, None) => {
-            return Err(DecodeFault::Payload(
-                "it does not begin with the id of a schema".to_owned(),
-            ));
-        }
+    let headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
+    let framed = framing::unframe_any_id(part, bytes, headers).ok_or_else(|| {
+        DecodeFault::Payload("it does not begin with the id of a schema".to_owned())
+    })?;
+    let name = match framed.identifier {
+        SchemaIdentifier::Guid(guid) => SchemaName::Guid(guid),
+        SchemaIdentifier::Id(id) => SchemaName::Id(id, part == RecordPart::Key),
     };
     let schema = schemas.finder.find(name, &record.topic).await;
     let schema = schema.map_err(|error| match error.status.is_server_error() {
@@ -214,8 +211,7 @@ pub async fn decode_in(
         false => DecodeFault::Payload(error.message),
     })?;
     let wrong = |error: ottla_schema::PayloadError| DecodeFault::Payload(error.to_string());
-    let (path, payload) = framing::message_path(schema.format(), rest).map_err(wrong)?;
-    let payload = if in_header.is_some() { bytes } else { payload };
+    let (path, payload) = framed.split(schema.format()).map_err(wrong)?;
     let _room = schemas.rooms.enter(&schema, payload).await.map_err(DecodeFault::Payload)?;
     let json =
         work::aside(true, || ottla_env::contained(|| schema.to_typed_json(style, &path, payload)))

@@ -33,6 +33,8 @@ pub struct Lake<E: Env> {
     pub(crate) merging: Semaphore,
     pub(crate) store_calls: Semaphore,
     pub(crate) leader_turns: LeaderTurns,
+    /// The uploads of each table that no version can name yet. A run that gives up deletes them, so that failed runs do not fill the store.
+    pub(crate) uncommitted: RefCell<BTreeMap<Str, Vec<String>>>,
     pub(crate) stopping: watch::Sender<bool>,
 }
 
@@ -77,6 +79,7 @@ impl<E: Env> Lake<E> {
             merging: Semaphore::new(MERGING_MEGABYTES_MAX),
             store_calls: Semaphore::new(STORE_CALLS_MAX),
             leader_turns: LeaderTurns::default(),
+            uncommitted: RefCell::default(),
             stopping: watch::Sender::new(false),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use ottla_client::copying::walk::offsets;
 use ottla_client::{Isolation, OffsetSpec, TopicPartition};
@@ -15,6 +16,7 @@ use ottla_protocol::Str;
 use crate::context::Lake;
 use crate::error::{LakeError, LakeResult};
 use crate::objects::TableObjects;
+use crate::upkeep::clean_up_while_paused;
 use crate::writer::{keep_table, unfinished};
 
 impl<E: Env> Lake<E> {
@@ -54,12 +56,23 @@ impl<E: Env> Lake<E> {
         {
             self.end_table(topic, Err(unfinished(self, topic)));
         }
+        drop(writers);
+        join_all(
+            started
+                .iter()
+                .map(async |topic| TableObjects { lake: self, topic }.discard_uploads().await),
+        )
+        .await;
         Ok(())
     }
 
     async fn run_table(&self, topic: Str, is_late: bool) {
         self.progress.update(&topic, |_| ());
-        let outcome = keep_table(self, &topic, is_late).await;
+        let outcome = tokio::select! {
+            biased;
+            outcome = keep_table(self, &topic, is_late) => outcome,
+            never = Box::pin(clean_up_while_paused(self, &topic)) => match never {},
+        };
         if let (Err(error), false) = (&outcome, self.options.until_caught_up || self.is_stopping())
         {
             tracing::error!("the table of {topic} has stopped: {error}");

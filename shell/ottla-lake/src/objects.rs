@@ -1,5 +1,7 @@
 //! Reads and writes the objects of one table. A call waits for the end of an outage, so that the records in memory are kept.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_env::store::{
@@ -49,8 +51,40 @@ impl<E: Env> TableObjects<'_, E> {
         .await
     }
 
+    /// Writes a data file or a manifest for the next version.
+    pub(crate) async fn upload(&self, name: &str, bytes: Bytes) -> LakeResult {
+        self.lake
+            .uncommitted
+            .borrow_mut()
+            .entry(self.topic.clone())
+            .or_default()
+            .push(name.to_owned());
+        self.put(name, bytes).await
+    }
+
+    /// Deletes the uploads of a commit that was abandoned. If that fails, they are deleted when their version has expired.
+    pub(crate) async fn discard_uploads(&self) {
+        let Some(names) = self.lake.uncommitted.borrow_mut().remove(self.topic) else { return };
+        tokio::select! {
+            biased;
+            _ = self.delete(&names) => {}
+            () = self.lake.env.sleep(DISCARD_MAX) => {}
+        }
+    }
+
+    /// Unlike [`Self::put`], it does not wait for the end of an outage.
+    pub(crate) async fn try_put(&self, name: &str, bytes: Bytes) -> LakeResult {
+        let Lake { env, store, .. } = self.lake;
+        let path = self.path(name);
+        let written = with_retries(env, bytes.len(), || store.put(&path, bytes.clone())).await;
+        written.map_err(|error| self.failure("write", name, error))
+    }
+
     /// Returns false if another writer has the name.
-    pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> LakeResult<bool> {
+    ///
+    /// A write that has failed may still take effect. So the uploads must never be discarded once this has begun, or the table could name missing files.
+    pub(crate) async fn create_version(&self, name: &str, bytes: Bytes) -> LakeResult<bool> {
+        self.lake.uncommitted.borrow_mut().remove(self.topic);
         let path = self.path(name);
         self.patiently("write", name, async || {
             create_once(&self.lake.env, &*self.lake.store, &path, bytes.clone()).await
@@ -145,5 +179,6 @@ impl<E: Env> TableObjects<'_, E> {
 
 /// The usual size of a version or a manifest is far below this.
 pub(crate) const METADATA_BYTES: usize = 512 << 10;
+const DISCARD_MAX: Duration = Duration::from_secs(1);
 const PAGE_OBJECTS: usize = 1000;
 const DELETES_AT_ONCE: usize = 1000;

@@ -78,7 +78,7 @@ impl<'a, E: Env> StoredTable<'a, E> {
     }
 
     pub(crate) async fn correct_paths(&mut self) -> LakeResult {
-        self.check_data_files().await?;
+        self.check_data_files(&self.list_data().await?).await?;
         let TableMetadata { location, position, .. } = self.state.metadata.clone();
         self.commit(TableChange::Append {
             files: Vec::new(),
@@ -94,13 +94,17 @@ impl<'a, E: Env> StoredTable<'a, E> {
         self.publish().await
     }
 
+    /// The size of each object in the folder of the data files.
+    pub(crate) async fn list_data(&self) -> LakeResult<BTreeMap<String, i64>> {
+        let listed = self
+            .objects
+            .list(names::DATA, None, |object| Some((object.name, object.bytes as i64)))
+            .await?;
+        Ok(listed.into_iter().collect())
+    }
+
     /// A lifecycle rule of the bucket or an incomplete copy may have taken files, and every query would fail.
-    pub(crate) async fn check_data_files(&self) -> LakeResult {
-        let stored = BTreeMap::from_iter(
-            self.objects
-                .list(names::DATA, None, |object| Some((object.name, object.bytes as i64)))
-                .await?,
-        );
+    pub(crate) async fn check_data_files(&self, stored: &BTreeMap<String, i64>) -> LakeResult {
         let find_wrong = |files: &[DataFile]| {
             files
                 .iter()
@@ -132,14 +136,14 @@ impl<'a, E: Env> StoredTable<'a, E> {
         let commit =
             self.state.prepare(change, &self.objects.location(), env.wall_ms(), env.random_u64());
         for (name, bytes) in commit.objects {
-            self.objects.put(&name, bytes.into()).await?;
+            self.objects.upload(&name, bytes.into()).await?;
         }
         let version = commit.next.metadata.version;
         let name = names::version(version);
         let bytes = Bytes::from(commit.next.metadata.encode());
         self.check_unchanged().await?;
         // A writer that has slept for hours can create a version that has existed, and has been deleted. No reader would see it.
-        if !self.objects.create(&name, bytes.clone()).await?
+        if !self.objects.create_version(&name, bytes.clone()).await?
             || version < self.expired_below().await?
         {
             return Err(LakeError::Overtaken);

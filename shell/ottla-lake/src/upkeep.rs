@@ -1,14 +1,19 @@
 //! Merges a table's small files, and deletes the objects that no reader and no writer can need. `ottla_iceberg::upkeep` has the rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use ottla_env::Env;
 use ottla_iceberg::table::TableChange;
 use ottla_iceberg::upkeep::{is_unused, next_merge};
 use ottla_iceberg::{data_file, manifest, names};
+use ottla_protocol::Str;
 
+use crate::context::Lake;
 use crate::error::{LakeError, LakeResult};
+use crate::objects::TableObjects;
 use crate::stored_table::{DAMAGED, StoredTable};
 
 impl<E: Env> StoredTable<'_, E> {
@@ -39,7 +44,7 @@ impl<E: Env> StoredTable<'_, E> {
                     &format!("or one of the next {} files {DAMAGED}", files.len() - 1),
                 )
             })?;
-            self.objects.put(&merged.name, bytes).await?;
+            self.objects.upload(&merged.name, bytes).await?;
             drop(permit);
             self.commit(TableChange::Replace { replaced, merged }).await?;
             self.publish().await?;
@@ -47,14 +52,30 @@ impl<E: Env> StoredTable<'_, E> {
         Ok(self.version() > before)
     }
 
-    /// The marker is written first, so that a late writer notices the deletion. The versions go last, so that an interrupted pass is repeated.
-    pub(crate) async fn delete_unused(&self) -> LakeResult {
+    /// A pass lists all files, so a large table has fewer passes.
+    pub(crate) fn deletion_pause(&self) -> Duration {
+        DELETION_PAUSE * (1 + self.state.sealed_manifests.len().min(100) as u32)
+    }
+
+    /// Deletes the unused objects, and checks that no data file is missing. This version must have existed for at least `age`.
+    pub(crate) async fn clean_up(&self, age: Duration) -> LakeResult {
+        let data = self.list_data().await?;
+        self.delete_unused(&data, age).await?;
+        self.check_data_files(&data).await
+    }
+
+    /// No version is deleted before the marker is written, so that a late writer notices the deletion. The versions go last, so that an interrupted pass is repeated.
+    async fn delete_unused(&self, data: &BTreeMap<String, i64>, age: Duration) -> LakeResult {
         let mut versions = self.versions().await?;
         let mut markers = self.expiry_markers().await?;
         // The newest marker stays too, so that a listing during this pass cannot miss both.
         let expired_below = markers.pop().unwrap_or(0);
         let mut valid = versions.split_off(&expired_below);
-        let oldest = self.state.metadata.oldest_needed_version(&valid).unwrap_or(expired_below);
+        let oldest = self
+            .state
+            .metadata
+            .oldest_needed_version(&valid, age.as_millis() as i64)
+            .unwrap_or(expired_below);
         valid.retain(|version, _| *version < oldest);
         let expired =
             Vec::from_iter(versions.into_keys().chain(valid.into_keys()).map(names::version));
@@ -62,16 +83,14 @@ impl<E: Env> StoredTable<'_, E> {
             return Ok(());
         }
         let live = self.live_objects(oldest).await?;
-        let mut unused = Vec::from_iter(markers.into_iter().map(names::expiry_marker));
-        for folder in [names::DATA, names::METADATA] {
-            unused.extend(
-                self.objects
-                    .list(folder, None, |object| {
-                        is_unused(&object.name, oldest, &live).then_some(object.name)
-                    })
-                    .await?,
-            );
-        }
+        let mut unused = self
+            .objects
+            .list(names::METADATA, None, |object| {
+                is_unused(&object.name, oldest, &live).then_some(object.name)
+            })
+            .await?;
+        unused.extend(data.keys().filter(|name| is_unused(name, oldest, &live)).cloned());
+        unused.extend(markers.into_iter().map(names::expiry_marker));
         // The listings may be those of a new table in this place.
         self.check_current().await?;
         if let Some(file) =
@@ -83,8 +102,18 @@ impl<E: Env> StoredTable<'_, E> {
                 file.name
             )));
         }
-        self.objects.put(&names::expiry_marker(oldest), oldest.to_string().into()).await?;
+        let mark = async || {
+            self.objects.try_put(&names::expiry_marker(oldest), oldest.to_string().into()).await
+        };
+        let is_marked = match mark().await {
+            // A full store takes the marker only after the deletion.
+            Err(error) if error.is_outage() => false,
+            marked => marked.map(|()| true)?,
+        };
         self.objects.delete(&unused).await?;
+        if !is_marked {
+            mark().await?;
+        }
         self.objects.delete(&expired).await
     }
 
@@ -104,3 +133,24 @@ impl<E: Env> StoredTable<'_, E> {
         Ok(live)
     }
 }
+
+/// Deletes the files that expire while a table is paused. Its store may be full of them, and then no commit would come to delete them.
+pub(crate) async fn clean_up_while_paused<E: Env>(lake: &Lake<E>, topic: &Str) -> Infallible {
+    let is_paused = || lake.progress.update(topic, |table| table.pause.is_some());
+    loop {
+        lake.env.sleep(PAUSE_CHECK).await;
+        if is_paused()
+            && let Ok(table) = StoredTable::load(TableObjects { lake, topic }).await
+        {
+            let loaded_at = lake.env.now();
+            while is_paused() && table.check_current().await.is_ok() {
+                // The writer reports the failures of the store.
+                let _ = table.clean_up(lake.env.now().since(loaded_at)).await;
+                lake.env.sleep(table.deletion_pause()).await;
+            }
+        }
+    }
+}
+
+const DELETION_PAUSE: Duration = Duration::from_secs(600);
+const PAUSE_CHECK: Duration = Duration::from_secs(20);

@@ -27,7 +27,9 @@ pub(crate) async fn keep_table<E: Env>(lake: &Lake<E>, topic: &Str, is_late: boo
             let table = StoredTable::load(TableObjects { lake, topic }).await?;
             TableWriter::new(table, &mut history).run().await
         };
-        match Box::pin(writing).await {
+        let outcome = Box::pin(writing).await;
+        TableObjects { lake, topic }.discard_uploads().await;
+        match outcome {
             Ok(()) => return Ok(()),
             Err(LakeError::Overtaken) if std::mem::replace(&mut history.was_overtaken, true) => {}
             Err(LakeError::Overtaken) => tracing::warn!(
@@ -210,7 +212,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
 
     async fn find_schemas(&mut self) -> LakeResult {
         let Some(source) = &self.lake.options.schemas else { return Ok(()) };
-        while let Some(&(part, identifier)) = self.reader.pending.identifiers.first() {
+        while let Some(&(part, identifier)) = self.reader.pending.new_identifiers.last() {
             if let Entry::Vacant(entry) = self.history.schemas.entry((part, identifier)) {
                 entry.insert(
                     self.lake
@@ -222,7 +224,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
                         .await?,
                 );
             }
-            self.reader.pending.identifiers.pop_first();
+            self.reader.pending.new_identifiers.pop();
         }
         Ok(())
     }
@@ -286,7 +288,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
                     "cannot encode its rows; please report this as a bug: {error}"
                 ))
             })?;
-            self.table.objects.put(&file.name, bytes).await?;
+            self.table.objects.upload(&file.name, bytes).await?;
             files.push(file);
         }
         let RowEncoder { schema, notes, error_rows, first_error, .. } = encoder;
@@ -348,19 +350,15 @@ impl<'a, E: Env> TableWriter<'a, E> {
             has_merged = merged == Ok(true);
             self.report_upkeep(0, merged.err())?;
         }
-        // A pass lists all files, so a large table has fewer passes. It prefers a round without a merge, which spreads the requests.
-        let pause = DELETION_PAUSE * (1 + self.table.state.sealed_manifests.len().min(100) as u32);
+        // A pass prefers a round without a merge, which spreads the requests.
+        let pause = self.table.deletion_pause();
         let now = self.lake.env.now();
         if self
             .history
             .deleted_at
             .is_none_or(|at| now.since(at) >= pause * (1 + u32::from(has_merged)))
         {
-            let deleted = async {
-                self.table.delete_unused().await?;
-                self.table.check_data_files().await
-            }
-            .await;
+            let deleted = self.table.clean_up(Duration::ZERO).await;
             self.report_upkeep(1, deleted.err())?;
             self.history.deleted_at = Some(now);
         }
@@ -453,7 +451,6 @@ const DUE_CHECK_PAUSE: Duration = Duration::from_millis(250);
 const SILENT_PAUSE_MAX: Duration = Duration::from_secs(4);
 const HINT_CHECK_MIN: Duration = Duration::from_secs(2);
 const HINT_CHECK_MAX: Duration = Duration::from_secs(60);
-const DELETION_PAUSE: Duration = Duration::from_secs(600);
 const IDLE_COMMIT_MS_MIN: i64 = 600_000;
 /// For all tables together.
 const SCHEMA_BYTES_MAX: usize = 32 << 20;

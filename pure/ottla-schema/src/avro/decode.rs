@@ -9,7 +9,12 @@ use crate::value_walk::{ScalarValue, ValueStep, ValueVisitor};
 
 impl AvroSchema {
     pub(crate) fn validate(&self, payload: &[u8], steps: &mut usize) -> Result<(), PayloadError> {
-        let mut decoder = AvroDecoder { schema: self, rest: payload, visitor: None, steps: *steps };
+        let mut decoder = AvroDecoder::<dyn ValueVisitor> {
+            schema: self,
+            rest: payload,
+            visitor: None,
+            steps: *steps,
+        };
         let checked = decoder.whole();
         *steps = decoder.steps;
         checked
@@ -18,22 +23,23 @@ impl AvroSchema {
     pub(crate) fn walk(
         &self,
         payload: &[u8],
-        visitor: &mut dyn ValueVisitor,
+        visitor: &mut impl ValueVisitor,
     ) -> Result<(), PayloadError> {
         let steps = payload_steps(payload.len()).min(MAX_CHECK_STEPS);
         AvroDecoder { schema: self, rest: payload, visitor: Some(visitor), steps }.whole()
     }
 }
 
-struct AvroDecoder<'a> {
+/// It is compiled for each visitor, so that the optimizer removes the visitor's choice among the kinds of steps.
+struct AvroDecoder<'a, V: ?Sized> {
     schema: &'a AvroSchema,
     rest: &'a [u8],
     /// `None` if the payload is only validated.
-    visitor: Option<&'a mut dyn ValueVisitor>,
+    visitor: Option<&'a mut V>,
     steps: usize,
 }
 
-impl<'a> AvroDecoder<'a> {
+impl<'a, V: ValueVisitor + ?Sized> AvroDecoder<'a, V> {
     fn whole(&mut self) -> Result<(), PayloadError> {
         let root = &self.schema.types[self.schema.root];
         // Confluent's serializers write a value of the schema "bytes" without its length.
@@ -49,6 +55,7 @@ impl<'a> AvroDecoder<'a> {
         }
     }
 
+    #[inline(always)]
     fn value(&mut self, of: usize, depth: usize) -> Result<(), PayloadError> {
         self.check_limits(depth)?;
         let this = &self.schema.types[of];
@@ -61,6 +68,7 @@ impl<'a> AvroDecoder<'a> {
         }
     }
 
+    #[inline]
     fn check_limits(&mut self, depth: usize) -> Result<(), PayloadError> {
         self.steps = self
             .steps
@@ -100,7 +108,10 @@ impl<'a> AvroDecoder<'a> {
             }
             AvroShape::Float => ScalarValue::Float(f32::from_le_bytes(self.array()?)),
             AvroShape::Double => ScalarValue::Double(f64::from_le_bytes(self.array()?)),
-            AvroShape::String => ScalarValue::Text(self.string()?),
+            AvroShape::String => {
+                let text = self.string()?;
+                return self.put(ValueStep::Scalar(ScalarValue::Text(text)));
+            }
             AvroShape::Bytes => return self.sized().and_then(|bytes| self.binary(this, bytes)),
             AvroShape::Fixed(size) => {
                 return self.take(*size).and_then(|bytes| self.binary(this, bytes));
@@ -111,6 +122,7 @@ impl<'a> AvroDecoder<'a> {
         self.put(ValueStep::Scalar(value))
     }
 
+    #[inline(never)]
     fn record(&mut self, fields: &[AvroField], depth: usize) -> Result<(), PayloadError> {
         self.put(ValueStep::BeginObject)?;
         for field in fields {
@@ -120,6 +132,7 @@ impl<'a> AvroDecoder<'a> {
         self.put(ValueStep::EndObject)
     }
 
+    #[inline(never)]
     fn blocks(&mut self, of: usize, is_map: bool, depth: usize) -> Result<(), PayloadError> {
         self.put(if is_map { ValueStep::BeginObject } else { ValueStep::BeginList })?;
         let mut index = 0_u64;
@@ -148,6 +161,7 @@ impl<'a> AvroDecoder<'a> {
         self.put(if is_map { ValueStep::EndObject } else { ValueStep::EndList })
     }
 
+    #[inline(never)]
     fn union(&mut self, branches: &[usize], depth: usize) -> Result<(), PayloadError> {
         let of = *self.choice(branches, "branch")?;
         let branch = &self.schema.types[of];
@@ -180,10 +194,12 @@ impl<'a> AvroDecoder<'a> {
         })
     }
 
+    #[inline]
     fn string(&mut self) -> Result<&'a str, PayloadError> {
         std::str::from_utf8(self.sized()?).map_err(|_| PayloadError::new("the string is not UTF-8"))
     }
 
+    #[inline]
     fn sized(&mut self) -> Result<&'a [u8], PayloadError> {
         let length = self.long()?;
         self.take(
@@ -192,6 +208,7 @@ impl<'a> AvroDecoder<'a> {
         )
     }
 
+    #[inline]
     fn long(&mut self) -> Result<i64, PayloadError> {
         take_zigzag(&mut self.rest).ok_or_else(|| {
             PayloadError::new("the payload ends early, or a number has over 64 bits")
@@ -202,6 +219,7 @@ impl<'a> AvroDecoder<'a> {
         self.take(N).map(|bytes| std::array::from_fn(|index| bytes[index]))
     }
 
+    #[inline]
     fn take(&mut self, length: usize) -> Result<&'a [u8], PayloadError> {
         let left = self.rest.len();
         let taken = self.rest.split_off(..length);
@@ -212,6 +230,7 @@ impl<'a> AvroDecoder<'a> {
         })
     }
 
+    #[inline(always)]
     fn put(&mut self, step: ValueStep<'_>) -> Result<(), PayloadError> {
         match &mut self.visitor {
             Some(visitor) => visitor.visit(step),

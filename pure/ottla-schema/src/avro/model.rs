@@ -93,6 +93,7 @@ impl AvroSchema {
     }
 
     /// Whether a union has at most one branch besides null, so that a value needs no label.
+    #[inline]
     pub(super) fn is_optional(&self, branches: &[usize]) -> bool {
         branches.len() < 2
             || branches.len() == 2
@@ -102,6 +103,7 @@ impl AvroSchema {
 
 impl AvroType {
     /// The full name or else the keyword. It labels a union's branch in JSON.
+    #[inline]
     pub(super) fn label(&self) -> &str {
         self.name.as_ref().map_or(self.keyword(), |name| &name.full)
     }

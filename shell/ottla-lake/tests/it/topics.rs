@@ -4,7 +4,9 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use ottla_client::admin::{ConfigChange, Resource};
-use ottla_client::{NewTopic, Target, TopicPartition};
+use ottla_client::{
+    NewTopic, ProducerRecord, Target, TopicPartition, TransactionOptions, TransactionWriter,
+};
 use ottla_env::Env;
 use ottla_env::store::Store;
 use ottla_iceberg::names;
@@ -18,7 +20,7 @@ use ottla_protocol::messages::alter_partition_reassignments_request::{
 use ottla_schema::framing::{RecordPart, SchemaIdentifier};
 use ottla_schema::{ParsedSchema, SchemaFormat};
 
-use crate::world::{TableView, options, outcome, run};
+use crate::world::{TableView, options, outcome, progress, run};
 
 #[test]
 fn deleted_offsets_are_recorded_and_added_partitions_followed() {
@@ -246,5 +248,64 @@ fn a_compacted_topic_continues_at_a_replica_that_has_never_had_the_epoch_of_the_
         move_to(brokers[0]).await;
         world.catch_up(&store).await;
         assert_eq!(TableView::of(&store).keys(), [1, 2, 2, 3, 4, 5]);
+    });
+}
+
+#[test]
+fn an_open_transaction_shows_as_lag_and_as_a_pause() {
+    run(1, 1, async |world, store| {
+        let lake = world.lake(&store, options(false));
+        let load = async {
+            let mut producer =
+                TransactionWriter::open(world.client.clone(), TransactionOptions::new("open"))
+                    .await
+                    .unwrap();
+            let transaction = producer.begin().await.unwrap();
+            transaction.send(ProducerRecord::new("t", "aborted")).await.unwrap().await.unwrap();
+            world.write(2).await;
+            world.until(|| progress(&lake).rows == Some(1)).await;
+            world.pass_minutes(5);
+            world
+                .until(|| {
+                    progress(&lake).pause.is_some_and(|cause| cause.contains("open transaction"))
+                })
+                .await;
+            let page = lake.progress.metrics(world.env.wall_ms());
+            let lag = page
+                .lines()
+                .find_map(|line| line.strip_prefix("ottla_lake_lag_seconds{topic=\"t\"} "));
+            assert!(lag.unwrap().parse::<u32>().unwrap() >= 300, "{page}");
+            transaction.abort().await.unwrap();
+            world.until(|| progress(&lake).is_up_to_date(world.env.wall_ms())).await;
+            lake.stop();
+        };
+        tokio::join!(outcome(&lake), load);
+        assert_eq!(TableView::of(&store).keys(), world.written());
+    });
+}
+
+#[test]
+fn under_a_quota_a_small_topic_does_not_wait_for_the_backlog_of_another() {
+    run(1, 1, async |world, store| {
+        world.admin().create_topic(&NewTopic::new("a"), false).await.unwrap();
+        for key in 0..40 {
+            world.send_to("a", 0, key, Some(&[b'x'; 400_000])).await;
+        }
+        let holder = [("client-id".into(), None)].into();
+        world
+            .admin()
+            .alter_quotas(&holder, &[("consumer_byte_rate".into(), Some(50_000.0))])
+            .await
+            .unwrap();
+        let topics = NameChoice::new(&[".".to_owned()], &[]).unwrap();
+        let lake = world.lake(&store, LakeOptions { topics, ..options(false) });
+        let load = async {
+            world.until(|| progress(&lake).added_rows > 0).await;
+            world.write(2).await;
+            world.until(|| lake.progress.tables().values().last().unwrap().added_rows == 2).await;
+            assert!(progress(&lake).added_rows < 20);
+            lake.stop();
+        };
+        tokio::join!(outcome(&lake), load);
     });
 }

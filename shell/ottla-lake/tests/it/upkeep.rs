@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_env::Env;
+use ottla_env::sim::SimStore;
 use ottla_env::store::Store;
 
 use crate::world::{TableView, options, outcome, progress, run};
@@ -95,5 +96,47 @@ fn a_run_that_merges_also_deletes_and_each_run_notices_a_missing_file() {
         store.delete(std::slice::from_ref(&merged)).await.unwrap();
         let [_, failure] = world.copy(&store).await.upkeep_failures;
         assert!(failure.unwrap().to_string().contains(&format!("{merged} is missing")));
+    });
+}
+
+fn stored_bytes(store: &SimStore) -> usize {
+    store.objects().values().map(|bytes| bytes.len()).sum()
+}
+
+#[test]
+fn a_run_that_gives_up_in_a_full_store_removes_its_uploads() {
+    run(1, 1, async |world, store| {
+        world.write(1).await;
+        world.catch_up(&store).await;
+        let before = store.objects();
+        // There is room for the next data file, but not for its manifest.
+        store.set_capacity(stored_bytes(&store) + TableView::of(&store).files(1)[0].len() + 100);
+        world.write(1).await;
+        let failure = world.copy(&store).await.failure.unwrap().to_string();
+        assert!(failure.contains("m0.avro: the store is full"), "{failure}");
+        assert!(store.objects() == before);
+    });
+}
+
+#[test]
+fn a_store_that_is_full_of_old_versions_is_freed_when_they_expire() {
+    run(1, 1, async |world, store| {
+        let lake = world.lake(&store, options(false));
+        let load = async {
+            for rows in 1..=110 {
+                world.write(1).await;
+                world.until(|| progress(&lake).rows == Some(rows)).await;
+            }
+            world.env.sleep(Duration::from_secs(5)).await;
+            let before = store.objects();
+            store.set_capacity(stored_bytes(&store));
+            world.write(1).await;
+            world.env.sleep(Duration::from_secs(3200)).await;
+            assert!(store.objects() == before);
+            world.until(|| progress(&lake).rows == Some(111)).await;
+            lake.stop();
+        };
+        assert_eq!(tokio::join!(outcome(&lake), load).0.failure, None);
+        assert_eq!(TableView::of(&store).keys(), world.written());
     });
 }
