@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, BufMut, Bytes};
-use crc_fast::CrcAlgorithm;
 use ottla_protocol::messages::ProducerSnapshot;
 use ottla_protocol::messages::producer_snapshot::ProducerEntry;
+use ottla_protocol::records::crc32c;
 use ottla_protocol::{decode_exact, encode_to_bytes};
 
 use super::{BATCHES_REMEMBERED, BatchMemory, ProducerState, Producers};
@@ -26,7 +26,7 @@ impl Producers {
         let mut bytes = Vec::with_capacity(body.len() + 2);
         bytes.put_i16(SNAPSHOT_VERSION);
         bytes.put_slice(&body);
-        let crc = checksum(&bytes[CRC_END..]);
+        let crc = crc32c(&bytes[CRC_END..]);
         bytes[CRC_START..CRC_END].copy_from_slice(&crc.to_be_bytes());
         bytes.into()
     }
@@ -48,7 +48,7 @@ impl Producers {
             return Err(Corruption::new(0, format!("unknown producer snapshot version {version}")));
         }
         let crc = u32::from_be_bytes([bytes[2], bytes[3], bytes[4], bytes[5]]);
-        if crc != checksum(&bytes[CRC_END..]) {
+        if crc != crc32c(&bytes[CRC_END..]) {
             return Err(Corruption::new(2, "the producer snapshot's checksum does not match"));
         }
         let snapshot: ProducerSnapshot = decode_exact(bytes.slice(2..), SNAPSHOT_VERSION)
@@ -179,10 +179,6 @@ fn offset(raw: i64) -> Option<i64> {
 
 fn count(len: usize) -> u32 {
     u32::try_from(len).expect("fewer than 2^32 producers fit in memory")
-}
-
-fn checksum(bytes: &[u8]) -> u32 {
-    u32::try_from(crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, bytes)).expect("CRC-32C has 32 bits")
 }
 
 const SNAPSHOT_VERSION: i16 = 1;

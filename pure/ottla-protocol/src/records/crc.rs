@@ -2,7 +2,8 @@
 
 use crc_fast::{CrcAlgorithm, checksum};
 
-#[inline]
+// If it were inlined, each calling crate would compile the routines for all kinds of processors again.
+#[inline(never)]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }

@@ -148,7 +148,7 @@ fn has_old_message(file: &impl File, position: u64, size: u64) -> io::Result<boo
     }
     let mut message = vec![0; length as usize - 4];
     file.read_exact_at(&mut message, position + 16)?;
-    Ok(crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &message) == crc)
+    Ok(u64::from(ottla_protocol::records::crc32(&message)) == crc)
 }
 
 const OLD_MESSAGE_BYTES_MIN: u64 = 14;

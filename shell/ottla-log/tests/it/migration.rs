@@ -265,7 +265,7 @@ fn a_directory_that_ottla_cannot_serve_is_refused() {
     refused("before Kafka 0.11", &|disk| {
         // A message of format 0 with a null key and a null value.
         let message = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
-        let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &message) as u32;
+        let crc = ottla_protocol::records::crc32(&message);
         let entry = [&[0; 11][..], &[14], &crc.to_be_bytes(), &message].concat();
         disk.replace_file(&files(disk, "empty-0", ".log")[0], &entry)
     });
