@@ -52,7 +52,7 @@ pub fn merge(name: String, sources: &[EncodedFile]) -> Result<EncodedFile> {
         }
         fits
     });
-    let mut file = DataFileWriter::new(schema, &[])?;
+    let mut file = DataFileWriter::new(schema, &EncodingHints::default())?;
     for run in runs {
         file.add_row_group(&mut |index, mut column| {
             run.iter().try_for_each(|group| {
@@ -70,9 +70,16 @@ pub fn merge(name: String, sources: &[EncodedFile]) -> Result<EncodedFile> {
 
 pub(crate) struct DataFileWriter(SerializedFileWriter<Vec<u8>>);
 
+/// What one file suggests for the next of the same commit.
+#[derive(Default)]
+pub(crate) struct EncodingHints {
+    /// The indexes of the columns whose dictionary has overflowed. They get none.
+    plain_leaves: Vec<usize>,
+    bytes: usize,
+}
+
 impl DataFileWriter {
-    /// The columns with the indexes in `plain_leaves` get no dictionary.
-    pub(crate) fn new(schema: TypePtr, plain_leaves: &[usize]) -> Result<DataFileWriter> {
+    pub(crate) fn new(schema: TypePtr, hints: &EncodingHints) -> Result<DataFileWriter> {
         let mut properties = WriterProperties::builder()
             .set_compression(Compression::ZSTD(ZstdLevel::default()))
             .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
@@ -82,7 +89,7 @@ impl DataFileWriter {
             .set_data_page_size_limit(PAGE_BYTES)
             .set_offset_index_disabled(true);
         let descriptor = SchemaDescriptor::new(schema.clone());
-        for index in plain_leaves {
+        for index in &hints.plain_leaves {
             properties = properties
                 .set_column_dictionary_enabled(descriptor.column(*index).path().clone(), false);
         }
@@ -93,7 +100,12 @@ impl DataFileWriter {
                     .set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None);
             }
         }
-        SerializedFileWriter::new(Vec::new(), schema, properties.build().into()).map(DataFileWriter)
+        SerializedFileWriter::new(
+            Vec::with_capacity(hints.bytes + hints.bytes / 8),
+            schema,
+            properties.build().into(),
+        )
+        .map(DataFileWriter)
     }
 
     pub(crate) fn empty_leaves(&self) -> Vec<LeafBuffer> {
@@ -118,17 +130,17 @@ impl DataFileWriter {
         group.close().map(drop)
     }
 
-    /// The indexes of the columns that have values outside of a dictionary in the last row group.
-    pub(crate) fn plain_leaves(&self) -> Vec<usize> {
+    pub(crate) fn hints(&self) -> EncodingHints {
         let columns = self.0.flushed_row_groups().last().map_or(&[][..], RowGroupMetaData::columns);
         let is_plain = |pages: &PageEncodingStats| {
             pages.page_type == PageType::DATA_PAGE && pages.encoding == Encoding::PLAIN
         };
-        (0..columns.len())
+        let plain_leaves = (0..columns.len())
             .filter(|index| {
                 columns[*index].page_encoding_stats().is_some_and(|all| all.iter().any(is_plain))
             })
-            .collect()
+            .collect();
+        EncodingHints { plain_leaves, bytes: self.bytes() }
     }
 
     pub(crate) fn bytes(&self) -> usize {

@@ -1,5 +1,7 @@
 //! The values of one of Parquet's columns in one row group, with their definition and repetition levels.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use parquet::basic::Type as PhysicalType;
 use parquet::column::writer::ColumnWriter;
@@ -104,7 +106,14 @@ impl LeafBuffer {
     /// Writes the column, and empties this buffer. It keeps about the memory that these rows have needed, for the next ones.
     pub(crate) fn write(&mut self, mut column: SerializedColumnWriter<'_>) -> Result<()> {
         let bytes = Bytes::from(std::mem::take(&mut self.bytes));
-        self.write_values(&bytes, column.untyped())?;
+        // A batch must not end inside of a row.
+        let step = if self.is_repeated { self.definitions.len().max(1) } else { BATCH_ROWS };
+        let mut values = 0..0;
+        for definitions in self.definitions.chunks(step) {
+            let count = definitions.iter().filter(|level| **level == self.defined).count();
+            values = values.end..values.end + count;
+            self.write_batch(definitions, values.clone(), &bytes, column.untyped())?;
+        }
         column.close()?;
         self.bytes = bytes.try_into_mut().map(Vec::from).unwrap_or_default();
         recycle(&mut self.bytes);
@@ -115,11 +124,17 @@ impl LeafBuffer {
         Ok(())
     }
 
-    fn write_values(&self, bytes: &Bytes, writer: &mut ColumnWriter<'_>) -> Result<usize> {
-        let definitions = Some(&self.definitions[..]);
+    fn write_batch(
+        &self,
+        definitions: &[i16],
+        values: Range<usize>,
+        bytes: &Bytes,
+        writer: &mut ColumnWriter<'_>,
+    ) -> Result<usize> {
+        let definitions = Some(definitions);
         let repetitions = self.is_repeated.then_some(&self.repetitions[..]);
-        let numbers = self.numbers.iter().copied();
-        let arrays = (0..self.numbers.len()).map(|index| {
+        let numbers = self.numbers[values.clone()].iter().copied();
+        let arrays = values.clone().map(|index| {
             ByteArray::from(bytes.slice(self.start_of(index)..self.start_of(index + 1)))
         });
         macro_rules! write_all {
@@ -135,7 +150,7 @@ impl LeafBuffer {
                 write_all!(typed, numbers.map(|number| number as i32))
             }
             ColumnWriter::Int64ColumnWriter(typed) => {
-                typed.write_batch(&self.numbers, definitions, repetitions)
+                typed.write_batch(&self.numbers[values], definitions, repetitions)
             }
             ColumnWriter::FloatColumnWriter(typed) => {
                 write_all!(typed, numbers.map(|bits| f32::from_bits(bits as u32)))
@@ -158,3 +173,6 @@ fn recycle<T>(buffer: &mut Vec<T>) {
     buffer.shrink_to(2 * buffer.len());
     buffer.clear();
 }
+
+/// The library passes over a batch several times, and one of this size stays in the processor's cache.
+const BATCH_ROWS: usize = 512;

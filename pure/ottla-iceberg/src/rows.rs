@@ -7,7 +7,7 @@ use ottla_schema::framing::{FramedPayload, RecordPart, SchemaIdentifier};
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat};
 use parquet::errors::ParquetError;
 
-use crate::data_file::{DataFileWriter, EncodedFile, ROW_GROUP_BYTES};
+use crate::data_file::{DataFileWriter, EncodedFile, EncodingHints, ROW_GROUP_BYTES};
 use crate::evolution::ValueMapping;
 use crate::leaf::LeafBuffer;
 use crate::parquet_schema;
@@ -27,8 +27,7 @@ pub struct RowEncoder<'a> {
     next: usize,
     /// The empty buffers of the last file.
     leaves: Option<Vec<LeafBuffer>>,
-    /// The leaves whose dictionary has overflowed in an earlier file.
-    plain_leaves: Vec<usize>,
+    hints: EncodingHints,
     /// The table's schema, with the columns that these records add.
     pub schema: TableSchema,
     /// What the user should know about the new columns.
@@ -74,7 +73,7 @@ impl<'a> RowEncoder<'a> {
             plans,
             next: 0,
             leaves: None,
-            plain_leaves: Vec::new(),
+            hints: EncodingHints::default(),
             schema,
             notes,
             error_rows: 0,
@@ -94,7 +93,7 @@ impl<'a> RowEncoder<'a> {
     ) -> Result<EncodedFile, ParquetError> {
         let left = self.records.count() - self.next;
         let end = self.next + left.div_ceil(left.div_ceil(rows_max).max(1));
-        let mut file = DataFileWriter::new(parquet_schema::of(&self.schema)?, &self.plain_leaves)?;
+        let mut file = DataFileWriter::new(parquet_schema::of(&self.schema)?, &self.hints)?;
         let mut leaves = self.leaves.take().unwrap_or_else(|| file.empty_leaves());
         while self.next < end && file.bytes() < FILE_BYTES {
             let mut unmeasured_bytes = 0;
@@ -114,7 +113,7 @@ impl<'a> RowEncoder<'a> {
             file.add_leaves(&mut leaves)?;
         }
         self.leaves = Some(leaves);
-        self.plain_leaves = file.plain_leaves();
+        self.hints = file.hints();
         file.finish(name)
     }
 
@@ -148,22 +147,16 @@ impl<'a> RowEncoder<'a> {
             }
         }
         let error = (!errors.is_empty()).then(|| errors.join("; "));
-        for (leaf, number) in [
-            (KafkaLeaf::Partition, record.partition.into()),
-            (KafkaLeaf::Offset, record.offset),
-            (KafkaLeaf::Tombstone, record.value.is_none().into()),
-        ] {
-            leaves[leaf as usize].push_number(number, 0);
-        }
-        for (leaf, bytes) in [
-            (KafkaLeaf::Key, key.text.as_deref().map(str::as_bytes)),
-            (KafkaLeaf::KeyBytes, key.bytes),
-            (KafkaLeaf::Value, value.text.as_deref().map(str::as_bytes)),
-            (KafkaLeaf::ValueBytes, value.bytes),
-            (KafkaLeaf::Error, error.as_deref().map(str::as_bytes)),
-        ] {
-            leaves[leaf as usize].push_optional(bytes, 0);
-        }
+        leaves[KafkaLeaf::Partition as usize].push_number(record.partition.into(), 0);
+        leaves[KafkaLeaf::Offset as usize].push_number(record.offset, 0);
+        leaves[KafkaLeaf::Tombstone as usize].push_number(record.value.is_none().into(), 0);
+        let mut push =
+            |leaf: KafkaLeaf, bytes: Option<&[u8]>| leaves[leaf as usize].push_optional(bytes, 0);
+        push(KafkaLeaf::Key, key.text.as_deref().map(str::as_bytes));
+        push(KafkaLeaf::KeyBytes, key.bytes);
+        push(KafkaLeaf::Value, value.text.as_deref().map(str::as_bytes));
+        push(KafkaLeaf::ValueBytes, value.bytes);
+        push(KafkaLeaf::Error, error.as_deref().map(str::as_bytes));
         add_headers(record, leaves);
         if let Some(error) = error {
             self.error_rows += 1;
@@ -281,3 +274,43 @@ const FILE_BYTES: usize = 24 << 20;
 const MEASURE_EVERY_BYTES: usize = 4096;
 const NO_TIMESTAMP: i64 = -1;
 const TIMESTAMPS_MS: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::records::RecordRef;
+    use parquet::file::reader::{FileReader, SerializedFileReader};
+    use parquet::record::RowAccessor;
+
+    use super::*;
+
+    #[test]
+    fn values_and_nulls_keep_their_rows_across_batches_and_after_a_dictionary_has_overflowed() {
+        let keys = Vec::from_iter(
+            (0..4000).map(|offset| (offset, (offset % 7 > 1).then(|| format!("{offset:0100}")))),
+        );
+        let mut pending = PendingRecords::default();
+        for (offset, key) in &keys {
+            pending.push(
+                0,
+                &RecordRef::of_legacy(*offset, 0, key.as_deref().map(str::as_bytes), None),
+            );
+        }
+        let known = KnownSchemas::new();
+        let mut encoder = RowEncoder::new(&mut pending, &known, &TableSchema::default());
+        let mut found = Vec::new();
+        for has_dictionary in [true, false] {
+            let reader =
+                SerializedFileReader::new(encoder.next_file(String::new(), 2000).unwrap().1)
+                    .unwrap();
+            let column = reader.metadata().row_group(0).column(KafkaLeaf::Key as usize);
+            assert_eq!(column.dictionary_page_offset().is_some(), has_dictionary);
+            found.extend(reader.get_row_iter(None).unwrap().map(Result::unwrap).map(|row| {
+                (
+                    row.get_long(KafkaLeaf::Offset as usize).unwrap(),
+                    row.get_string(KafkaLeaf::Key as usize).ok().cloned(),
+                )
+            }));
+        }
+        assert_eq!(found, keys);
+    }
+}
