@@ -84,10 +84,10 @@ async fn work(
             _ if pieces.is_closed() => {}
             PageKind::Node => {
                 let lines = mirror.as_ref().map(|page| page(!options.without_partitions));
-                monitor.node_page(options, sink).await;
+                ottla_on_os::node_page(&monitor, options, sink).await;
                 sink(lines.unwrap_or_default().into_bytes());
             }
-            PageKind::Cluster => monitor.cluster_page(options, sink).await,
+            PageKind::Cluster => ottla_on_os::cluster_page(&monitor, options, sink).await,
             PageKind::Clients => monitor.clients_page(sink),
         }
         send(packer.and_then(|packer| packer.finish().ok()).unwrap_or_default());

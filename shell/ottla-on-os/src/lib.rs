@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ottla_broker::callers::{CallerGateway, CallerLogin, CallerRefusal, Credentials, HttpCaller};
 use ottla_broker::storage::{self, SavedMetadata};
-use ottla_broker::{Broker, Claim, StartError};
+use ottla_broker::{Broker, Claim, Monitor, PageOptions, StartError};
 use ottla_client::Client;
 use ottla_config::{BrokerConfig, Layers};
 use ottla_env::os::{OsEnv, OsStream};
@@ -88,4 +88,27 @@ pub fn log_in<'a>(
 #[inline(never)]
 pub fn client_of(gateway: &CallerGateway<OsEnv>, caller: &HttpCaller) -> Client<OsEnv> {
     gateway.client(caller, OsStream::pair)
+}
+
+/// A page of metrics that is being written.
+pub type PageWork<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+
+/// Writes the metrics of a node: see [`Monitor::node_page`].
+#[inline(never)]
+pub fn node_page<'a>(
+    monitor: &'a Monitor<OsEnv>,
+    options: PageOptions,
+    sink: &'a mut (dyn FnMut(Vec<u8>) + Send),
+) -> PageWork<'a> {
+    Box::pin(monitor.node_page(options, sink))
+}
+
+/// Writes the metrics of the cluster: see [`Monitor::cluster_page`].
+#[inline(never)]
+pub fn cluster_page<'a>(
+    monitor: &'a Monitor<OsEnv>,
+    options: PageOptions,
+    sink: &'a mut (dyn FnMut(Vec<u8>) + Send),
+) -> PageWork<'a> {
+    Box::pin(monitor.cluster_page(options, sink))
 }
