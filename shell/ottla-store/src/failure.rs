@@ -34,6 +34,10 @@ impl FailureWords {
             (301, _) | (_, "AuthorizationHeaderMalformed") => {
                 (StoreFault::Unusable, " (set AWS_REGION to the bucket's region)".to_owned())
             }
+            // Ceph sends this with the status 403.
+            (_, "QuotaExceeded") => {
+                (StoreFault::Failed, " (make room, or raise the quota)".to_owned())
+            }
             (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken") => {
                 (StoreFault::Denied, format!(" (check {}, and their rights)", self.keys))
             }

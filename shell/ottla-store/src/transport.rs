@@ -181,6 +181,11 @@ impl StoreTransport {
             return Ok(doubt_absence(response, has_answered).await);
         }
         self.has_answered.store(true, Ordering::Relaxed);
+        if response.status() == StatusCode::INSUFFICIENT_STORAGE {
+            // `object_store` would retry this for so long that a full store looks like a slow one.
+            let text = format!("the store answers {} (make room)", response.status());
+            return Err(HttpError::new(HttpErrorKind::Unknown, io::Error::other(text)));
+        }
         Ok(response)
     }
 }

@@ -53,6 +53,7 @@ fn each_cloud_names_the_cause_and_no_secret() {
     let run = os::run(Some(1), async |env| {
         for (status, code, fault) in [
             (403, "SignatureDoesNotMatch", StoreFault::Denied),
+            (403, "QuotaExceeded", StoreFault::Failed),
             (404, "NoSuchBucket", StoreFault::Unusable),
             (404, "ContainerNotFound", StoreFault::Unusable),
             (404, "NoSuchKey", StoreFault::Missing),
@@ -93,6 +94,18 @@ fn a_wrong_url_is_refused_without_its_secret() {
             let text = ottla_store::open(&env, url, &variables).err().unwrap();
             assert!(text.contains(advice) && !text.contains("hunter2"), "{text}");
         }
+    });
+    run.unwrap();
+}
+
+#[test]
+fn a_full_store_says_so() {
+    let run = os::run(Some(1), async |env| {
+        let variables = variables(refuse_with(&env, 507, "XMinioStorageFull").await);
+        let store = ottla_store::open(&env, "s3://bucket/a", &variables).unwrap();
+        let error = store.put("x", "".into()).await.unwrap_err();
+        assert_eq!(error.fault, StoreFault::Failed);
+        assert_eq!(error.text, "the store answers 507 Insufficient Storage (make room)");
     });
     run.unwrap();
 }
