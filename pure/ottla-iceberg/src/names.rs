@@ -9,6 +9,8 @@ pub const METADATA: &str = "metadata";
 pub const VERSION_HINT: &str = "metadata/version-hint.text";
 /// A listing of [`METADATA`] has the versions after this name, and the manifests before it.
 pub const VERSION_PREFIX: &str = "metadata/v";
+/// An empty object whose time shows the store's clock. It is listed after the versions.
+pub const CLOCK_PROBE: &str = "metadata/written-now";
 /// The folder of the markers that say below which number versions may have been deleted.
 pub const EXPIRED: &str = "expired";
 

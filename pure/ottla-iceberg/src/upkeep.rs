@@ -72,8 +72,8 @@ impl TableMetadata {
     /// The oldest version that a reader may still use. `written_ms` has the time of each version, by the store's clock.
     ///
     /// A reader takes the version from the hint, which may be one behind after a crash. So the version before the one that was current
-    /// an hour ago must stay. The hour ends `age_ms` after this version's own time. The writer measures that with its monotonic clock, so
-    /// that a wrong wall clock deletes nothing early.
+    /// an hour ago must stay. The hour ends `age_ms` after this version's own time.
+    /// The writer's wall clock has no part in this, so that a wrong one deletes nothing early.
     pub fn oldest_needed_version(
         &self,
         written_ms: &BTreeMap<i64, i64>,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::try_join_all;
 use ottla_env::Env;
 use ottla_iceberg::table::TableChange;
@@ -117,6 +118,18 @@ impl<E: Env> StoredTable<'_, E> {
         self.objects.delete(&expired).await
     }
 
+    /// The age of this version by the store's clock. Most stores take an empty object even when they are full.
+    async fn age_by_probe(&self) -> Option<Duration> {
+        self.objects.try_put(names::CLOCK_PROBE, Bytes::new()).await.ok()?;
+        let listed = self.objects.list(names::METADATA, Some(names::VERSION_PREFIX), Some).await;
+        self.objects.delete(&[names::CLOCK_PROBE.to_owned()]).await.ok()?;
+        let listed = listed.ok()?;
+        let written_ms =
+            |name: &str| Some(listed.iter().find(|object| object.name == name)?.modified_ms);
+        let age_ms = written_ms(names::CLOCK_PROBE)? - written_ms(&names::version(self.version()))?;
+        Some(Duration::from_millis(age_ms.try_into().ok()?))
+    }
+
     /// The manifest list, the manifests and the data files of a version's current snapshot.
     async fn live_objects(&self, version: i64) -> LakeResult<BTreeSet<String>> {
         let (metadata, _) = self.read_metadata(version).await?;
@@ -141,11 +154,13 @@ pub(crate) async fn clean_up_while_paused<E: Env>(lake: &Lake<E>, topic: &Str) -
         lake.env.sleep(PAUSE_CHECK).await;
         if is_paused()
             && let Ok(table) = StoredTable::load(TableObjects { lake, topic }).await
+            && table.version() > 0
         {
+            let age = table.age_by_probe().await.unwrap_or_default();
             let loaded_at = lake.env.now();
             while is_paused() && table.check_current().await.is_ok() {
                 // The writer reports the failures of the store.
-                let _ = table.clean_up(lake.env.now().since(loaded_at)).await;
+                let _ = table.clean_up(age + lake.env.now().since(loaded_at)).await;
                 lake.env.sleep(table.deletion_pause()).await;
             }
         }

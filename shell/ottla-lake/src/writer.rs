@@ -344,19 +344,19 @@ impl<'a, E: Env> TableWriter<'a, E> {
     /// Merges and deletes files. A failure of either is reported, but does not stop new rows.
     async fn keep_up(&mut self, added_files: usize) -> LakeResult {
         self.check_hint().await?;
-        let mut has_merged = false;
+        let mut follows_plain_commit = false;
         if added_files > 0 {
             let merged = self.table.merge(added_files).await;
-            has_merged = merged == Ok(true);
+            follows_plain_commit = merged != Ok(true);
             self.report_upkeep(0, merged.err())?;
         }
-        // A pass prefers a round without a merge, which spreads the requests.
+        // A pass waits for a commit without a merge, which spreads the requests.
         let pause = self.table.deletion_pause();
         let now = self.lake.env.now();
         if self
             .history
             .deleted_at
-            .is_none_or(|at| now.since(at) >= pause * (1 + u32::from(has_merged)))
+            .is_none_or(|at| now.since(at) >= pause * (1 + u32::from(!follows_plain_commit)))
         {
             let deleted = self.table.clean_up(Duration::ZERO).await;
             self.report_upkeep(1, deleted.err())?;

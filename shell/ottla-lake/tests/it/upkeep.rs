@@ -140,3 +140,21 @@ fn a_store_that_is_full_of_old_versions_is_freed_when_they_expire() {
         assert_eq!(TableView::of(&store).keys(), world.written());
     });
 }
+
+#[test]
+fn a_new_run_frees_a_full_store_by_the_stores_clock_and_not_by_its_own() {
+    run(1, 1, async |world, store| {
+        for _ in 0..110 {
+            world.write(1).await;
+            world.catch_up(&store).await;
+        }
+        let before = store.objects();
+        store.set_capacity(stored_bytes(&store));
+        world.write(1).await;
+        world.sim.jump_wall_clock("client", 86_400_000);
+        assert!(world.copy(&store).await.failure.is_some() && store.objects() == before);
+        world.pass_minutes(70);
+        world.catch_up(&store).await;
+        assert_eq!(TableView::of(&store).keys(), world.written());
+    });
+}
