@@ -278,6 +278,7 @@ const TIMESTAMPS_MS: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800
 #[cfg(test)]
 mod tests {
     use ottla_protocol::records::RecordRef;
+    use ottla_schema::limits::MAX_PAYLOAD_DEPTH;
     use parquet::file::reader::{FileReader, SerializedFileReader};
     use parquet::record::RowAccessor;
 
@@ -312,5 +313,21 @@ mod tests {
             }));
         }
         assert_eq!(found, keys);
+    }
+
+    #[test]
+    fn the_deepest_value_fits_the_stack_and_a_deeper_one_gets_an_error() {
+        let text = r#"{"type": "record", "name": "Link", "fields": [{"name": "next", "type": ["null", "Link"]}]}"#;
+        let schema = ParsedSchema::parse(SchemaFormat::Avro, text, &[]).unwrap();
+        let known =
+            KnownSchemas::from([((RecordPart::Value, SchemaIdentifier::Id(1)), Ok(schema))]);
+        for (depth, errors) in [(MAX_PAYLOAD_DEPTH, 0), (MAX_PAYLOAD_DEPTH + 1, 1)] {
+            let value = [&[0, 0, 0, 0, 1][..], &vec![2; depth - 1], &[0]].concat();
+            let mut pending = PendingRecords::default();
+            pending.push(0, &RecordRef::of_legacy(0, 0, None, Some(&value)));
+            let mut encoder = RowEncoder::new(&mut pending, &known, &TableSchema::default());
+            let (file, _) = encoder.next_file(String::new(), 1).unwrap();
+            assert_eq!((file.rows, encoder.error_rows), (1, errors));
+        }
     }
 }

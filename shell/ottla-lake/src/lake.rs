@@ -16,7 +16,7 @@ use ottla_protocol::Str;
 use crate::context::Lake;
 use crate::error::{LakeError, LakeResult};
 use crate::objects::TableObjects;
-use crate::upkeep::clean_up_while_paused;
+use crate::upkeep::clean_up_while_writes_fail;
 use crate::writer::{keep_table, unfinished};
 
 impl<E: Env> Lake<E> {
@@ -71,7 +71,7 @@ impl<E: Env> Lake<E> {
         let outcome = tokio::select! {
             biased;
             outcome = keep_table(self, &topic, is_late) => outcome,
-            never = Box::pin(clean_up_while_paused(self, &topic)) => match never {},
+            never = Box::pin(clean_up_while_writes_fail(self, &topic)) => match never {},
         };
         if let (Err(error), false) = (&outcome, self.options.until_caught_up || self.is_stopping())
         {

@@ -45,7 +45,7 @@ impl<E: Env> TableObjects<'_, E> {
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> LakeResult {
         let Lake { env, store, .. } = self.lake;
         let path = self.path(name);
-        self.patiently("write", name, async || {
+        self.write_patiently(name, async || {
             with_retries(env, bytes.len(), || store.put(&path, bytes.clone())).await
         })
         .await
@@ -86,7 +86,7 @@ impl<E: Env> TableObjects<'_, E> {
     pub(crate) async fn create_version(&self, name: &str, bytes: Bytes) -> LakeResult<bool> {
         self.lake.uncommitted.borrow_mut().remove(self.topic);
         let path = self.path(name);
-        self.patiently("write", name, async || {
+        self.write_patiently(name, async || {
             create_once(&self.lake.env, &*self.lake.store, &path, bytes.clone()).await
         })
         .await
@@ -139,6 +139,21 @@ impl<E: Env> TableObjects<'_, E> {
             deleted.map_err(|error| self.failure("delete", &some[0], error))?;
         }
         Ok(())
+    }
+
+    async fn write_patiently<T>(
+        &self,
+        name: &str,
+        call: impl AsyncFn() -> Result<T, StoreError>,
+    ) -> LakeResult<T> {
+        self.patiently("write", name, async || {
+            let written = call().await;
+            self.lake
+                .progress
+                .update(self.topic, |table| table.is_write_failing = written.is_err());
+            written
+        })
+        .await
     }
 
     async fn patiently<T>(

@@ -29,10 +29,10 @@ pub struct TableProgress {
     /// Why files cannot be merged, and why they cannot be deleted or found.
     pub upkeep_failures: [Option<LakeError>; 2],
     pub(crate) has_ended: bool,
+    pub(crate) is_write_failing: bool,
     pub(crate) work_done: i64,
     /// These two are sums of an offset of each partition.
     pub(crate) committed_offsets: Option<i64>,
-
     pub(crate) end_offsets: Option<i64>,
     /// The table has all records that were committed before this time.
     pub(crate) complete_ms: Option<i64>,

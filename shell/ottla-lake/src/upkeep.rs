@@ -14,7 +14,7 @@ use ottla_protocol::Str;
 
 use crate::context::Lake;
 use crate::error::{LakeError, LakeResult};
-use crate::objects::TableObjects;
+use crate::objects::{METADATA_BYTES, TableObjects};
 use crate::stored_table::{DAMAGED, StoredTable};
 
 impl<E: Env> StoredTable<'_, E> {
@@ -58,8 +58,20 @@ impl<E: Env> StoredTable<'_, E> {
         DELETION_PAUSE * (1 + self.state.sealed_manifests.len().min(100) as u32)
     }
 
+    /// Deletions do not wait for the end of an outage, so a failed pass is repeated once, when the store takes a write again.
+    pub(crate) async fn clean_up(&self) -> LakeResult {
+        match self.try_clean_up(Duration::ZERO).await {
+            Err(error) if error.is_outage() => {
+                self.check_current().await?;
+                self.publish().await?;
+                self.try_clean_up(Duration::ZERO).await
+            }
+            outcome => outcome,
+        }
+    }
+
     /// Deletes the unused objects, and checks that no data file is missing. This version must have existed for at least `age`.
-    pub(crate) async fn clean_up(&self, age: Duration) -> LakeResult {
+    async fn try_clean_up(&self, age: Duration) -> LakeResult {
         let data = self.list_data().await?;
         self.delete_unused(&data, age).await?;
         self.check_data_files(&data).await
@@ -83,7 +95,7 @@ impl<E: Env> StoredTable<'_, E> {
         if expired.is_empty() {
             return Ok(());
         }
-        let live = self.live_objects(oldest).await?;
+        let Some(live) = self.live_objects(oldest).await? else { return Ok(()) };
         let mut unused = self
             .objects
             .list(names::METADATA, None, |object| {
@@ -131,36 +143,52 @@ impl<E: Env> StoredTable<'_, E> {
     }
 
     /// The manifest list, the manifests and the data files of a version's current snapshot.
-    async fn live_objects(&self, version: i64) -> LakeResult<BTreeSet<String>> {
+    ///
+    /// Returns `None` if a manifest is gone. An earlier pass may have deleted it, and then failed to write its marker. Nothing can be
+    /// deleted until a later version is the oldest.
+    async fn live_objects(&self, version: i64) -> LakeResult<Option<BTreeSet<String>>> {
         let (metadata, _) = self.read_metadata(version).await?;
-        let mut live = BTreeSet::from([metadata.manifest_list().to_owned()]);
-        for listed in self.read(version, metadata.manifest_list(), manifest::decode_list).await? {
-            live.extend(
-                self.read(version, &listed.name, manifest::decode)
-                    .await?
-                    .into_iter()
-                    .map(|file| file.name),
-            );
+        let list = metadata.manifest_list();
+        let Some(manifests) = self.read_if_present(list, manifest::decode_list).await? else {
+            return Ok(None);
+        };
+        let mut live = BTreeSet::from([list.to_owned()]);
+        for listed in manifests {
+            let Some(files) = self.read_if_present(&listed.name, manifest::decode).await? else {
+                return Ok(None);
+            };
+            live.extend(files.into_iter().map(|file| file.name));
             live.insert(listed.name);
         }
-        Ok(live)
+        Ok(Some(live))
+    }
+
+    async fn read_if_present<T>(
+        &self,
+        name: &str,
+        decode: fn(&[u8]) -> Option<T>,
+    ) -> LakeResult<Option<T>> {
+        let stored = self.objects.get(name, METADATA_BYTES).await?;
+        stored
+            .map(|bytes| decode(&bytes).ok_or_else(|| self.objects.refusal(name, DAMAGED)))
+            .transpose()
     }
 }
 
-/// Deletes the files that expire while a table is paused. Its store may be full of them, and then no commit would come to delete them.
-pub(crate) async fn clean_up_while_paused<E: Env>(lake: &Lake<E>, topic: &Str) -> Infallible {
-    let is_paused = || lake.progress.update(topic, |table| table.pause.is_some());
+/// Deletes the files that expire while a table's writes fail. Its store may be full of them, and then no commit would come to delete them.
+pub(crate) async fn clean_up_while_writes_fail<E: Env>(lake: &Lake<E>, topic: &Str) -> Infallible {
+    let is_failing = || lake.progress.update(topic, |table| table.is_write_failing);
     loop {
         lake.env.sleep(PAUSE_CHECK).await;
-        if is_paused()
+        if is_failing()
             && let Ok(table) = StoredTable::load(TableObjects { lake, topic }).await
             && table.version() > 0
         {
             let age = table.age_by_probe().await.unwrap_or_default();
             let loaded_at = lake.env.now();
-            while is_paused() && table.check_current().await.is_ok() {
+            while is_failing() && table.check_current().await.is_ok() {
                 // The writer reports the failures of the store.
-                let _ = table.clean_up(age + lake.env.now().since(loaded_at)).await;
+                let _ = table.try_clean_up(age + lake.env.now().since(loaded_at)).await;
                 lake.env.sleep(table.deletion_pause()).await;
             }
         }

@@ -348,7 +348,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         if added_files > 0 {
             let merged = self.table.merge(added_files).await;
             follows_plain_commit = merged != Ok(true);
-            self.report_upkeep(0, merged.err())?;
+            self.report_upkeep(0, merged.err()).await?;
         }
         // A pass waits for a commit without a merge, which spreads the requests.
         let pause = self.table.deletion_pause();
@@ -358,16 +358,19 @@ impl<'a, E: Env> TableWriter<'a, E> {
             .deleted_at
             .is_none_or(|at| now.since(at) >= pause * (1 + u32::from(!follows_plain_commit)))
         {
-            let deleted = self.table.clean_up(Duration::ZERO).await;
-            self.report_upkeep(1, deleted.err())?;
+            let deleted = self.table.clean_up().await;
+            self.report_upkeep(1, deleted.err()).await?;
             self.history.deleted_at = Some(now);
         }
         Ok(())
     }
 
-    fn report_upkeep(&self, step: usize, failure: Option<LakeError>) -> LakeResult {
-        if failure == Some(LakeError::Overtaken) {
-            return Err(LakeError::Overtaken);
+    async fn report_upkeep(&self, step: usize, failure: Option<LakeError>) -> LakeResult {
+        match failure {
+            Some(LakeError::Overtaken) => return Err(LakeError::Overtaken),
+            // A file may be missing only because this writer has slept until its version has expired.
+            Some(LakeError::Refused(_)) => self.table.check_current().await?,
+            _ => {}
         }
         let last = self.lake.progress.update(self.topic, |table| {
             std::mem::replace(&mut table.upkeep_failures[step], failure.clone())

@@ -275,6 +275,10 @@ fn an_open_transaction_shows_as_lag_and_as_a_pause() {
                 .lines()
                 .find_map(|line| line.strip_prefix("ottla_lake_lag_seconds{topic=\"t\"} "));
             assert!(lag.unwrap().parse::<u32>().unwrap() >= 300, "{page}");
+            // Only the hint is read meanwhile, every two seconds.
+            let calls = store.calls();
+            world.env.sleep(Duration::from_secs(30)).await;
+            assert!(store.calls() - calls <= 16, "{}", store.calls() - calls);
             transaction.abort().await.unwrap();
             world.until(|| progress(&lake).is_up_to_date(world.env.wall_ms())).await;
             lake.stop();

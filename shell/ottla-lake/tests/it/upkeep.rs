@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_env::sim::SimStore;
+use ottla_env::sim::{SimStore, StoreTrouble};
 use ottla_env::store::Store;
+use ottla_iceberg::names;
 
 use crate::world::{TableView, options, outcome, progress, run};
 
@@ -157,4 +158,59 @@ fn a_new_run_frees_a_full_store_by_the_stores_clock_and_not_by_its_own() {
         world.catch_up(&store).await;
         assert_eq!(TableView::of(&store).keys(), world.written());
     });
+}
+
+#[test]
+fn an_outage_at_any_request_of_a_deletion_only_pauses_the_table() {
+    for request in 3..40 {
+        run(1, 1, async |world, store| {
+            for minutes in [0, 0, 70] {
+                world.write(1).await;
+                world.catch_up(&store).await;
+                world.pass_minutes(minutes);
+            }
+            world.write(1).await;
+            let first_failing = store.calls() + request;
+            let outage = async {
+                while store.calls() < first_failing {
+                    world.env.sleep(Duration::from_millis(1)).await;
+                }
+                store.set_trouble(StoreTrouble { fails: 100, ..StoreTrouble::default() });
+                world.env.sleep(Duration::from_secs(30)).await;
+                store.set_trouble(StoreTrouble::default());
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                () = world.catch_up(&store) => {}
+                () = outage => {}
+            }
+            assert!(!store.objects().contains_key("t/metadata/v1.metadata.json"));
+            assert_eq!(TableView::of(&store).keys(), world.written());
+        });
+    }
+}
+
+#[test]
+fn expired_manifests_that_were_deleted_without_a_marker_do_not_count_as_missing() {
+    for suffix in ["list.avro", "m0.avro"] {
+        run(1, 1, async |world, store| {
+            for _ in 0..3 {
+                world.write(1).await;
+                world.catch_up(&store).await;
+            }
+            let expired = Vec::from_iter(store.objects().into_keys().filter(|name| {
+                name.ends_with(suffix) && names::written_for(&name["t/".len()..]) < Some(3)
+            }));
+            assert_eq!(expired.len(), 2);
+            store.delete(&expired).await.unwrap();
+            for _ in 0..2 {
+                world.pass_minutes(70);
+                world.write(1).await;
+                world.catch_up(&store).await;
+            }
+            assert!(!store.objects().contains_key("t/metadata/v2.metadata.json"));
+            assert_eq!(TableView::of(&store).keys(), world.written());
+        });
+    }
 }
