@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 mod retries;
 
-pub use retries::{create_once, with_retries};
+pub use retries::{create_once, with_retries, with_time_limit};
 
 /// Smallest part of an upload, except for its last. Some stores also want all other parts to be of one size.
 pub const UPLOAD_PART_BYTES_MIN: usize = 5 << 20;

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_env::store::{
-    ObjectPart, StoreError, StoreFault, StoredObject, create_once, list_page, with_retries,
+    ObjectPart, StoreCall, StoreError, StoreFault, StoredObject, create_once, list_page,
+    with_retries, with_time_limit,
 };
 use ottla_protocol::Str;
 
@@ -74,10 +75,8 @@ impl<E: Env> TableObjects<'_, E> {
 
     /// Unlike [`Self::put`], it does not wait for the end of an outage.
     pub(crate) async fn try_put(&self, name: &str, bytes: Bytes) -> LakeResult {
-        let Lake { env, store, .. } = self.lake;
         let path = self.path(name);
-        let written = with_retries(env, bytes.len(), || store.put(&path, bytes.clone())).await;
-        written.map_err(|error| self.failure("write", name, error))
+        self.briefly("write", name, || self.lake.store.put(&path, bytes.clone())).await
     }
 
     /// Returns false if another writer has the name.
@@ -135,10 +134,29 @@ impl<E: Env> TableObjects<'_, E> {
     pub(crate) async fn delete(&self, names: &[String]) -> LakeResult {
         for some in names.chunks(DELETES_AT_ONCE) {
             let paths = Vec::from_iter(some.iter().map(|name| self.path(name)));
-            let deleted = with_retries(&self.lake.env, 0, || self.lake.store.delete(&paths)).await;
-            deleted.map_err(|error| self.failure("delete", &some[0], error))?;
+            self.briefly("delete", &some[0], || self.lake.store.delete(&paths)).await?;
         }
         Ok(())
+    }
+
+    /// Repeats a small call only if it has failed quickly, because new rows wait meanwhile.
+    async fn briefly<'c>(
+        &self,
+        verb: &str,
+        name: &str,
+        call: impl Fn() -> StoreCall<'c, ()>,
+    ) -> LakeResult {
+        let env = &self.lake.env;
+        let last_retry_at = env.now() + BRIEF_RETRIES_MAX;
+        loop {
+            let attempt = with_time_limit(env, 0, call());
+            match self.lake.waiting_for("the store", self.topic, attempt).await {
+                Err(error) if error.fault == StoreFault::Failed && env.now() < last_retry_at => {
+                    env.sleep(backoff(0)).await
+                }
+                outcome => return outcome.map_err(|error| self.failure(verb, name, error)),
+            }
+        }
     }
 
     async fn write_patiently<T>(
@@ -194,6 +212,7 @@ impl<E: Env> TableObjects<'_, E> {
 
 /// The usual size of a version or a manifest is far below this.
 pub(crate) const METADATA_BYTES: usize = 512 << 10;
+const BRIEF_RETRIES_MAX: Duration = Duration::from_secs(1);
 const DISCARD_MAX: Duration = Duration::from_secs(1);
 const PAGE_OBJECTS: usize = 1000;
 const DELETES_AT_ONCE: usize = 1000;

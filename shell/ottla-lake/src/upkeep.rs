@@ -73,8 +73,8 @@ impl<E: Env> StoredTable<'_, E> {
     /// Deletes the unused objects, and checks that no data file is missing. This version must have existed for at least `age`.
     async fn try_clean_up(&self, age: Duration) -> LakeResult {
         let data = self.list_data().await?;
-        self.delete_unused(&data, age).await?;
-        self.check_data_files(&data).await
+        let deleted = self.delete_unused(&data, age).await;
+        self.check_data_files(&data).await.and(deleted)
     }
 
     /// No version is deleted before the marker is written, so that a late writer notices the deletion. The versions go last, so that an interrupted pass is repeated.
@@ -99,7 +99,8 @@ impl<E: Env> StoredTable<'_, E> {
         let mut unused = self
             .objects
             .list(names::METADATA, None, |object| {
-                is_unused(&object.name, oldest, &live).then_some(object.name)
+                (is_unused(&object.name, oldest, &live) || object.name == names::CLOCK_PROBE)
+                    .then_some(object.name)
             })
             .await?;
         unused.extend(data.keys().filter(|name| is_unused(name, oldest, &live)).cloned());
@@ -130,7 +131,7 @@ impl<E: Env> StoredTable<'_, E> {
         self.objects.delete(&expired).await
     }
 
-    /// The age of this version by the store's clock. Most stores take an empty object even when they are full.
+    /// The age of this version by the store's clock. A full disk usually still takes an empty file; MinIO does not.
     async fn age_by_probe(&self) -> Option<Duration> {
         self.objects.try_put(names::CLOCK_PROBE, Bytes::new()).await.ok()?;
         let listed = self.objects.list(names::METADATA, Some(names::VERSION_PREFIX), Some).await;

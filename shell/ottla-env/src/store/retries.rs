@@ -7,22 +7,29 @@ use bytes::Bytes;
 use super::{ObjectPart, Store, StoreCall, StoreError, StoreFault};
 use crate::Env;
 
-/// Runs a store call with retries. The time limit grows with the `bytes` that the call may transfer.
+/// Runs a store call once. The time limit grows with the `bytes` that the call may transfer.
+pub async fn with_time_limit<E: Env, T>(
+    env: &E,
+    bytes: usize,
+    call: StoreCall<'_, T>,
+) -> Result<T, StoreError> {
+    let limit = CALL_MAX + Duration::from_secs(bytes as u64 / BYTES_PER_SECOND_MIN);
+    env.timeout(limit, call).await.map_err(|_| {
+        StoreError::new(StoreFault::Failed, format!("no answer within {} s", limit.as_secs()))
+    })?
+}
+
+/// Runs a store call with retries, each [`with_time_limit`].
 pub async fn with_retries<'a, E: Env, T>(
     env: &E,
     bytes: usize,
     call: impl Fn() -> StoreCall<'a, T>,
 ) -> Result<T, StoreError> {
-    let limit = CALL_MAX + Duration::from_secs(bytes as u64 / BYTES_PER_SECOND_MIN);
     let mut tries = 0;
     loop {
-        let error = match env.timeout(limit, call()).await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => error,
-            Err(_) => StoreError::new(
-                StoreFault::Failed,
-                format!("no answer within {} s", limit.as_secs()),
-            ),
+        let error = match with_time_limit(env, bytes, call()).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
         };
         tries += 1;
         if error.fault != StoreFault::Failed || tries == TRIES {

@@ -87,12 +87,15 @@ fn a_table_that_is_removed_under_its_writer_is_copied_again() {
 #[test]
 fn a_run_that_merges_also_deletes_and_each_run_notices_a_missing_file() {
     run(1, 1, async |world, store| {
+        let probe = format!("t/{}", names::CLOCK_PROBE);
+        store.put(&probe, "".into()).await.unwrap();
         for commit in 1..=10 {
             world.pass_minutes(if commit == 10 { 70 } else { 0 });
             world.write(1).await;
             world.catch_up(&store).await;
         }
         assert!(!store.objects().contains_key("t/metadata/v7.metadata.json"));
+        assert!(!store.objects().contains_key(&probe));
         let merged = store.objects().into_keys().rfind(|name| name.ends_with(".parquet")).unwrap();
         store.delete(std::slice::from_ref(&merged)).await.unwrap();
         let [_, failure] = world.copy(&store).await.upkeep_failures;
@@ -162,7 +165,12 @@ fn a_new_run_frees_a_full_store_by_the_stores_clock_and_not_by_its_own() {
 
 #[test]
 fn an_outage_at_any_request_of_a_deletion_only_pauses_the_table() {
-    for request in 3..40 {
+    let troubles = [
+        StoreTrouble { fails: 100, ..StoreTrouble::default() },
+        StoreTrouble { hangs: 100, ..StoreTrouble::default() },
+    ];
+    for (request, trouble) in (3..40).flat_map(|request| troubles.map(|trouble| (request, trouble)))
+    {
         run(1, 1, async |world, store| {
             for minutes in [0, 0, 70] {
                 world.write(1).await;
@@ -170,19 +178,22 @@ fn an_outage_at_any_request_of_a_deletion_only_pauses_the_table() {
                 world.pass_minutes(minutes);
             }
             world.write(1).await;
+            let lake = world.lake(&store, options(true));
             let first_failing = store.calls() + request;
             let outage = async {
                 while store.calls() < first_failing {
                     world.env.sleep(Duration::from_millis(1)).await;
                 }
-                store.set_trouble(StoreTrouble { fails: 100, ..StoreTrouble::default() });
-                world.env.sleep(Duration::from_secs(30)).await;
+                store.set_trouble(trouble);
+                world.env.sleep(Duration::from_secs(10)).await;
+                assert!(progress(&lake).pause.is_some(), "request {request}, {trouble:?}");
+                world.env.sleep(Duration::from_secs(80)).await;
                 store.set_trouble(StoreTrouble::default());
                 std::future::pending().await
             };
             tokio::select! {
                 biased;
-                () = world.catch_up(&store) => {}
+                table = outcome(&lake) => assert_eq!((table.failure, table.upkeep_failures), (None, [None, None])),
                 () = outage => {}
             }
             assert!(!store.objects().contains_key("t/metadata/v1.metadata.json"));
@@ -213,4 +224,27 @@ fn expired_manifests_that_were_deleted_without_a_marker_do_not_count_as_missing(
             assert_eq!(TableView::of(&store).keys(), world.written());
         });
     }
+}
+
+#[test]
+fn a_failed_deletion_hides_no_missing_file() {
+    run(1, 1, async |world, store| {
+        for _ in 0..3 {
+            world.write(1).await;
+            world.catch_up(&store).await;
+        }
+        let find = |version, suffix| {
+            let mut all = store.objects().into_keys();
+            all.find(|name| {
+                name.ends_with(suffix) && names::written_for(&name["t/".len()..]) == Some(version)
+            })
+            .unwrap()
+        };
+        store.put(&find(2, "list.avro"), "damaged".into()).await.unwrap();
+        store.delete(&[find(1, ".parquet")]).await.unwrap();
+        world.pass_minutes(70);
+        world.write(1).await;
+        let [_, failure] = world.copy(&store).await.upkeep_failures;
+        assert!(failure.unwrap().to_string().contains(".parquet is missing"));
+    });
 }
