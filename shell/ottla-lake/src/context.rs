@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, Semaphore, watch};
 
 use crate::error::LakeError;
 use crate::memory::MemoryBudget;
-use crate::progress::LakeProgress;
+use crate::progress::{IS_SLOW, LakeProgress};
 
 /// The tables below one URL. Each has the name of its topic.
 pub struct Lake<E: Env> {
@@ -123,7 +123,7 @@ impl<E: Env> Lake<E> {
     ) -> T {
         let report = || {
             if self.progress.update(topic, |table| table.pause.is_none()) {
-                self.progress.set_pause(topic, Some(format!("{service} is slow or away")));
+                self.progress.set_pause(topic, Some(format!("{service} {IS_SLOW}")));
             }
         };
         self.watching(call, USUAL_CALL_MAX, report).await

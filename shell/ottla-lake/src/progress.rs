@@ -66,13 +66,16 @@ impl LakeProgress {
         self.0.lock().len()
     }
 
-    /// Logs when a pause begins, and when it ends.
+    /// Logs when a pause begins, when the cause of a slow call becomes known, and when the pause ends.
     pub(crate) fn set_pause(&self, topic: &Str, cause: Option<String>) {
         match (
             self.update(topic, |table| std::mem::replace(&mut table.pause, cause.clone())),
             cause,
         ) {
             (None, Some(cause)) => tracing::warn!("the table of {topic} waits: {cause}"),
+            (Some(last), Some(cause)) if last.ends_with(IS_SLOW) => {
+                tracing::warn!("the table of {topic} still waits: {cause}")
+            }
             (Some(_), None) => tracing::info!("the table of {topic} continues"),
             _ => {}
         }
@@ -126,4 +129,6 @@ impl LakeProgress {
     }
 }
 
+/// The end of the cause of a pause, while the call has no answer yet.
+pub(crate) const IS_SLOW: &str = "is slow or away";
 const PREFIX: &str = "ottla_lake_";
