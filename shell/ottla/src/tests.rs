@@ -5,7 +5,7 @@ use ottla_tools::commands::ClusterFlags;
 
 use crate::cli::{Cli, ServerFlags};
 
-const UPDATE: &str = "UPDATE=1 cargo test -p ottla --bin ottla reference";
+const UPDATE: &str = "UPDATE=1 cargo test -p ottla --lib reference";
 
 #[test]
 fn the_reference_of_commands_is_current() {

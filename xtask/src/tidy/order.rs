@@ -5,9 +5,14 @@ use std::collections::BTreeMap;
 
 use crate::source::Source;
 
+/// The rule does not cover programs, and this one has a `lib.rs` only to compile sooner.
+const PROGRAM_ROOT: &str = "shell/ottla/src/lib.rs";
+
 pub(super) fn check(rust: &[Source]) -> Vec<String> {
     let mut faults = Vec::new();
-    for lib in rust.iter().filter(|file| file.path.ends_with("/src/lib.rs")) {
+    for lib in
+        rust.iter().filter(|file| file.path.ends_with("/src/lib.rs") && file.path != PROGRAM_ROOT)
+    {
         let Some(folder) = lib.path.strip_suffix("lib.rs") else { continue };
         let order: BTreeMap<String, usize> = modules(&lib.text).into_iter().zip(0..).collect();
         for file in rust.iter().filter(|file| !file.is_test() && !file.is_generated()) {
