@@ -58,6 +58,8 @@ impl<E: Env> StoredTable<'_, E> {
         DELETION_PAUSE * (1 + self.state.sealed_manifests.len().min(100) as u32)
     }
 
+    /// Runs the writer's pass of deletion.
+    ///
     /// Deletions do not wait for the end of an outage, so a failed pass is repeated once, when the store takes a write again.
     pub(crate) async fn clean_up(&self) -> LakeResult {
         match self.try_clean_up(Duration::ZERO).await {
@@ -95,7 +97,13 @@ impl<E: Env> StoredTable<'_, E> {
         if expired.is_empty() {
             return Ok(());
         }
-        let Some(live) = self.live_objects(oldest).await? else { return Ok(()) };
+        let Some(live) = self.live_objects(oldest).await? else {
+            tracing::warn!(
+                "the old version {oldest} of {} lacks a manifest, so expired files stay until a later commit",
+                self.objects.location()
+            );
+            return Ok(());
+        };
         let mut unused = self
             .objects
             .list(names::METADATA, None, |object| {
