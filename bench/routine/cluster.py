@@ -25,24 +25,28 @@ KAFKA_LAST_STOP_SECONDS = 3
 
 
 class Cluster:
-    """Nodes 1 to 3 are brokers and voters, and node 4 is a broker. A node runs from its `start` on."""
+    """The first nodes are brokers and voters, and the others are brokers. A node runs from its `start` on."""
 
-    def __init__(self, side: Side, folder: Path, settings: Mapping[str, object], links: SlowLinks, ending: contextlib.ExitStack) -> None:
+    def __init__(
+        self, side: Side, folder: Path, settings: Mapping[str, object], links: SlowLinks | None, ending: contextlib.ExitStack, voters: int = VOTERS
+    ) -> None:
         self.is_kafka = side.jars is not None
         self.nodes: dict[int, Node] = {}
         self.running: set[int] = set()
         brokers = free_addresses(NODES_MAX)
-        controllers = free_addresses(VOTERS)
-        advertised = [links.before(broker) for broker in brokers]
+        controllers = free_addresses(voters)
+        advertised = [links.before(broker) if links else broker for broker in brokers]
+        self.addresses = dict(enumerate(advertised, 1))
+        self.controller_addresses = dict(enumerate(controllers, 1))
         for at in range(NODES_MAX):
-            own = voter_settings(min(at, VOTERS - 1), brokers, controllers) | {"advertised.listeners": f"PLAINTEXT://{advertised[at]}"}
-            if at >= VOTERS:
+            own = voter_settings(min(at, voters - 1), brokers, controllers) | {"advertised.listeners": f"PLAINTEXT://{advertised[at]}"}
+            if at >= voters:
                 own |= {"node.id": at + 1, "process.roles": "broker", "listeners": f"PLAINTEXT://{brokers[at]}"}
             home = folder / str(at + 1)
             node = KafkaNode(home, own, binary=side.jars) if self.is_kafka else Node(home, own, binary=side.binary)
             self.nodes[at + 1] = ending.enter_context(node)
             self.configure(at + 1, settings)
-        self.bootstrap = ",".join(advertised[:VOTERS])
+        self.bootstrap = ",".join(advertised[:voters])
         self.client = CLIENT | {"bootstrap.servers": self.bootstrap}
         self.admin = AdminClient(self.client)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from typing import TypeVar
 
 
 @dataclasses.dataclass(frozen=True)
@@ -47,3 +48,6 @@ class Figures:
     in_sync_seconds: float | None = None
     store_bytes: int | None = None
     store_requests: int | None = None
+
+
+AnyFigures = TypeVar("AnyFigures", bound=Figures)

@@ -24,16 +24,21 @@ BULK_UNDER_WAY = 16
 
 
 class Ledger:
-    """Two steady producers, each with a topic of its own and at most a second of records under way, and a group that reads both."""
+    """Two steady producers, each with a topic of its own, and a group that reads both.
 
-    def __init__(self, cluster: Cluster, record_bytes: int, patience_seconds: float) -> None:
+    `pace` multiplies their rates. Each has at most the records of `under_way_seconds` under way.
+    """
+
+    def __init__(self, cluster: Cluster, record_bytes: int, patience_seconds: float, pace: int = 1, under_way_seconds: int = 1) -> None:
         self.cluster = cluster
         self.patience_seconds = patience_seconds
         replicas = cluster.spread()
         for topic in ("orders", "clicks"):
             cluster.create(topic, replicas)
-        self.all = Writer("all", Flow("orders", len(replicas), record_bytes, ALL_PER_SECOND, ALL_PER_SECOND), cluster.client)
-        self.one = Writer("one", Flow("clicks", len(replicas), ONE_RECORD_BYTES, ONE_PER_SECOND, ONE_PER_SECOND, acks="1"), cluster.client)
+        rate_all = pace * ALL_PER_SECOND
+        rate_one = pace * ONE_PER_SECOND
+        self.all = Writer("all", Flow("orders", len(replicas), record_bytes, rate_all, rate_all * under_way_seconds), cluster.client)
+        self.one = Writer("one", Flow("clicks", len(replicas), ONE_RECORD_BYTES, rate_one, rate_one * under_way_seconds, acks="1"), cluster.client)
         self.writers = [self.all, self.one]
         # The topics from which retention removes records, so that the audit cannot expect them.
         self.expiring: set[str] = set()
@@ -50,9 +55,13 @@ class Ledger:
         self.writers[-1].finish(self.patience_seconds)
 
     def wait_for_flow(self) -> None:
-        """Waits until each partition has acknowledged a new record of its steady producer."""
+        if not self.flows_within(LIMIT_SECONDS):
+            raise TimeoutError(f"not within {LIMIT_SECONDS} s: both producers get acknowledgements")
+
+    def flows_within(self, seconds: float) -> bool:
+        """Whether each partition acknowledges a new record of its steady producer in this time."""
         turns = [(writer, range(writer.sent, writer.sent + writer.flow.partitions)) for writer in (self.all, self.one)]
-        wait_until("both producers get acknowledgements", lambda: all(n in writer.acknowledged for writer, turn in turns for n in turn), 0.02)
+        return within(seconds, lambda: all(n in writer.acknowledged for writer, turn in turns for n in turn), 0.02)
 
     @contextlib.contextmanager
     def change_of_leaders(self) -> Iterator[None]:

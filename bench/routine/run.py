@@ -21,13 +21,9 @@ import trial
 from figures import Figures, Side
 from routines import ROUTINES
 from saved import SavedFigures
+from sides import OWN, kafka_side, parse_with_sides, some_of
 from table import table
 from verdict import faults, regressions
-
-from harness import kafka_jars
-
-OWN = "this build"
-KAFKA_VERSION = "4.4.0"
 
 
 def main() -> None:
@@ -60,7 +56,7 @@ def judge(name: str, sides: dict[str, Figures], releases: list[Side]) -> list[st
 
 
 def measure_all(flags: argparse.Namespace, routines: list[str], folder: Path) -> dict[str, dict[str, Figures]]:
-    saved = SavedFigures(flags.results) if flags.results else None
+    saved = SavedFigures(flags.results, Figures) if flags.results else None
     own = Side(OWN, flags.binary)
 
     def measure(name: str, side: Side) -> Figures:
@@ -82,7 +78,7 @@ def measure_all(flags: argparse.Namespace, routines: list[str], folder: Path) ->
     finally:
         threads.shutdown(cancel_futures=True)
     if flags.kafka:
-        kafka = Side(f"Kafka {KAFKA_VERSION}", flags.binary, str(kafka_jars("server", KAFKA_VERSION)))
+        kafka = kafka_side(flags.binary)
         for name in routines:
             if ROUTINES[name].is_in_kafka:
                 results[name][kafka.name] = measure(name, kafka)
@@ -91,43 +87,10 @@ def measure_all(flags: argparse.Namespace, routines: list[str], folder: Path) ->
 
 def parse_flags() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask routine", description=__doc__)
-    parser.add_argument("--binary", required=True, type=binary, help="this build; by default a release build")
-    parser.add_argument("--release", action="append", default=[], type=release, help="a version from RELEASES, or a binary; may be repeated")
-    parser.add_argument("--kafka", action="store_true", help=f"also run Apache Kafka {KAFKA_VERSION}, one cluster at a time")
-    parser.add_argument("--routines", default=list(ROUTINES), type=routine_names, metavar="A,B", help=f"some of {', '.join(ROUTINES)}")
+    parser.add_argument("--routines", default=list(ROUTINES), type=some_of(ROUTINES), metavar="A,B", help=f"some of {', '.join(ROUTINES)}")
     parser.add_argument("--jobs", default=1, type=int, choices=range(1, 11), metavar="N", help="clusters of Ottla that run at once")
-    parser.add_argument("--results", type=Path, metavar="FOLDER", help="save the figures here, and reuse those that it has of the same binaries")
-    parser.add_argument("--again", action="append", default=[], metavar="SIDE", help="measure this side although its figures are saved")
-    parser.add_argument("--short", action="store_true", help="only the counts that do not depend on time, for this build alone")
     parser.add_argument("--if-possible", action="store_true", help="skip the routines with small disks if this machine cannot mount them")
-    flags = parser.parse_args()
-    if flags.short and (flags.release or flags.kafka or flags.results):
-        parser.error("--short takes no --release, --kafka or --results")
-    names = [OWN, *(side.name for side in flags.release)]
-    if len(set(names)) < len(names):
-        parser.error("two releases have the same name")
-    if unknown := set(flags.again) - {*names, f"Kafka {KAFKA_VERSION}"}:
-        parser.error(f"--again takes the name of a side in the table, not {', '.join(unknown)}")
-    return flags
-
-
-def binary(path: str) -> str:
-    if not Path(path).is_file():
-        raise argparse.ArgumentTypeError(f"{path} is no file")
-    return str(Path(path).resolve())
-
-
-def release(word: str) -> Side:
-    """`cargo xtask routine` builds a version, and passes it as VERSION=PATH."""
-    name, _, path = word.partition("=")
-    return Side(Path(name).name, binary(path or name))
-
-
-def routine_names(words: str) -> list[str]:
-    names = list(dict.fromkeys(words.split(",")))
-    if unknown := [name for name in names if name not in ROUTINES]:
-        raise argparse.ArgumentTypeError(f"unknown routine {unknown[0]}; there are {', '.join(ROUTINES)}")
-    return names
+    return parse_with_sides(parser)
 
 
 if __name__ == "__main__":

@@ -11,12 +11,13 @@ import signal
 import subprocess
 import sys
 import traceback
+from collections.abc import Iterator
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "harness/python"))
 
 import disks
-from figures import Figures, Side
+from figures import AnyFigures, Figures, Side
 from routines import ROUTINES
 from stage import Stage
 
@@ -24,9 +25,12 @@ TRIAL_SECONDS_MAX = 600
 
 
 def measure(side: Side, routine: str, is_short: bool, folder: Path) -> Figures:
-    """Starts that process. `folder` is new, and keeps the logs afterwards."""
     words = [sys.executable, __file__, json.dumps([dataclasses.asdict(side), routine, is_short, str(folder)])]
-    words = (disks.own_mounts() or []) + words
+    return run_process((disks.own_mounts() or []) + words, side, folder, Figures)
+
+
+def run_process(words: list[str], side: Side, folder: Path, kind: type[AnyFigures]) -> AnyFigures:
+    """Runs a process that uses `reporting`. `folder` is new, and keeps the logs afterwards."""
     folder.mkdir(parents=True)
     variables = os.environ | {"OTTLA": side.binary}
     # The first compiler alone: three JVMs that optimize would take the processors for the whole routine.
@@ -40,28 +44,35 @@ def measure(side: Side, routine: str, is_short: bool, folder: Path) -> Figures:
         for data in node.glob("*/"):
             shutil.rmtree(data)
     if not (folder / "figures.json").exists():
-        return Figures(error=f"its process ended with the exit code {process.returncode}, and without figures")
-    return Figures(**json.loads((folder / "figures.json").read_text()))
+        return kind(error=f"its process ended with the exit code {process.returncode}, and without figures")
+    return kind(**json.loads((folder / "figures.json").read_text()))
 
 
 def interrupt(*_: object) -> None:
-    raise TimeoutError(f"the routine was stopped, or took over {TRIAL_SECONDS_MAX} s")
+    raise TimeoutError(f"the trial was stopped, or took over {TRIAL_SECONDS_MAX} s")
+
+
+@contextlib.contextmanager
+def reporting(figures: Figures, folder: Path, ending: contextlib.ExitStack) -> Iterator[None]:
+    """After the block, this closes `ending`, writes the figures with the block's error, and ends the process."""
+    signal.signal(signal.SIGTERM, interrupt)
+    with ending:
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001 - whatever ends a trial is its result
+            traceback.print_exc()
+            figures.error = str(error) or repr(error)
+    (folder / "figures.json").write_text(json.dumps(dataclasses.asdict(figures)))
+    # The clients would otherwise try to leave a cluster that is gone.
+    os._exit(0)
 
 
 def main() -> None:
     side, routine, is_short, folder = json.loads(sys.argv[1])
-    signal.signal(signal.SIGTERM, interrupt)
-    with contextlib.ExitStack() as ending:
-        stage = Stage(Side(**side), Path(folder), is_short, ending)
-        try:
-            ROUTINES[routine].steps(stage)
-            stage.end()
-        except Exception as error:  # noqa: BLE001 - whatever ends a routine is its result
-            traceback.print_exc()
-            stage.figures.error = str(error) or repr(error)
-    Path(folder, "figures.json").write_text(json.dumps(dataclasses.asdict(stage.figures)))
-    # The clients would otherwise try to leave a cluster that is gone.
-    os._exit(0)
+    stage = Stage(Side(**side), Path(folder), is_short, contextlib.ExitStack())
+    with reporting(stage.figures, stage.folder, stage.ending):
+        ROUTINES[routine].steps(stage)
+        stage.end()
 
 
 if __name__ == "__main__":

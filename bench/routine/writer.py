@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import os
+import random
 import threading
 import time
 from collections.abc import Mapping
@@ -28,6 +29,9 @@ class Flow:
     acks: str = "all"
     # Without a count, the producer sends until it is stopped.
     count: int | None = None
+    batch_bytes: int = BATCH_BYTES
+    # Text takes a compressor much time. Other records are random bytes.
+    is_text: bool = False
 
 
 @dataclasses.dataclass(frozen=True)
@@ -42,7 +46,7 @@ class Writer:
     def __init__(self, name: str, flow: Flow, client: Mapping[str, Any]) -> None:
         self.name = name
         self.flow = flow
-        self.value = os.urandom(flow.record_bytes)
+        self.value = log_lines(flow.record_bytes) if flow.is_text else os.urandom(flow.record_bytes)
         self.sent = 0
         self.acknowledged: dict[int, Acknowledgement] = {}
         self._answered = 0
@@ -50,7 +54,7 @@ class Writer:
         self._error: Exception | None = None
         self._is_sending = True
         self._is_polling = True
-        own = {"acks": flow.acks, "enable.idempotence": flow.acks == "all", "linger.ms": 0, "batch.size": BATCH_BYTES, "message.timeout.ms": 0}
+        own = {"acks": flow.acks, "enable.idempotence": flow.acks == "all", "linger.ms": 0, "batch.size": flow.batch_bytes, "message.timeout.ms": 0}
         self._producer = kafka.Producer({**client, **own})
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
@@ -102,3 +106,10 @@ class Writer:
             latency = message.latency()
             self.acknowledged[number] = Acknowledgement(sent_at, self._answered_at if latency is None else sent_at + latency)
         self._answered += 1
+
+
+def log_lines(size_bytes: int) -> bytes:
+    text = bytearray()
+    while len(text) < size_bytes:
+        text += f"INFO order {random.getrandbits(64):x} of customer {random.randrange(10_000)} took {random.random()} s\n".encode()
+    return bytes(text[:size_bytes])
