@@ -3,7 +3,7 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
-  apply keycloak http mirror backup routine tier lake chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  apply keycloak http mirror backup routine overload tier lake chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 all-features dist)
@@ -152,6 +152,10 @@ long_all_features() {
 long_routine() {
   optimized
   step "$xtask" routine --release "$(awk '!/^#/ { newest = $1 } END { print newest }' RELEASES)" --kafka --jobs 2 --if-possible --binary "$ottla"
+}
+long_overload() {
+  optimized
+  step "$xtask" overload --kafka --if-possible --binary "$ottla"
 }
 long_tier() {
   local python=$target/tools/confluent-kafka/bin/python

@@ -71,6 +71,8 @@ enum RepositoryTask {
     AllFeatures(ForwardedArguments),
     /// Run an operator's routines on a real cluster under load; compare this build with releases and Apache Kafka
     Routine(ForwardedArguments),
+    /// Overload one resource of a real cluster at a time; check that it stays correct, and fair to a modest client
+    Overload(ForwardedArguments),
     /// Replace nodes of Apache Kafka by Ottla on their own data, and back
     Migration(migration::MigrationOptions),
     /// Make each system call of the real binary on its data fail in turn, then check all records
@@ -111,7 +113,8 @@ fn main() -> ExitCode {
         RepositoryTask::Chaos(options) => chaos::run("chaos", options),
         RepositoryTask::Mixed(options) => chaos::run("mixed", options),
         RepositoryTask::AllFeatures(passed) => all_features::run(&passed.args),
-        RepositoryTask::Routine(passed) => routine::run(&passed.args),
+        RepositoryTask::Routine(passed) => routine::run("bench/routine", &passed.args),
+        RepositoryTask::Overload(passed) => routine::run("bench/overload", &passed.args),
         RepositoryTask::Migration(options) => migration::run(options),
         RepositoryTask::Faults(options) => faults::run(&options),
         RepositoryTask::Sim(options) => sim::run(&options),

@@ -110,6 +110,30 @@ def end_offsets(sock, topic, partitions):
     return found
 
 
+def leader_epochs(sock, topic):
+    """The leader epoch of each partition, from Metadata v7."""
+    got = call(sock, 3, 7, struct.pack(">i", 1) + string(topic) + b"\0")
+    at = got.index(string(topic)) + len(string(topic)) + 1
+    partitions, = struct.unpack_from(">i", got, at)
+    at += 4
+    found = {}
+    for _ in range(partitions):
+        _, index, _, epoch = struct.unpack_from(">hiii", got, at)
+        found[index] = epoch
+        at += 14
+        # The replicas, those in sync, and those that are offline.
+        for _ in range(3):
+            at += 4 + 4 * struct.unpack_from(">i", got, at)[0]
+    return found
+
+
+def fetch_frame(topics, partitions, offset, wait_ms):
+    """A Fetch v4 from this offset of all partitions, with the limits of Java's consumer."""
+    parts = struct.pack(">i", partitions) + b"".join(struct.pack(">iqi", p, offset, 1 << 20) for p in range(partitions))
+    head = struct.pack(">iiiibi", -1, wait_ms, 1, 50 << 20, 0, len(topics))
+    return frame(1, 4, head + b"".join(string(topic) + parts for topic in topics))
+
+
 def quorum_leader(sock):
     """The id of the node that leads the metadata quorum."""
     name = b"__cluster_metadata"
