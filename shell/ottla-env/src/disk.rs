@@ -358,6 +358,10 @@ pub trait File: Send + Sync + 'static {
     fn start_writeback(&self, position: u64, len: u64) -> io::Result<()>;
     /// Gives the operating system advice about a range. It may be ignored.
     fn advise(&self, position: u64, len: u64, advice: Advice);
+    /// Whether the file is known to have no name any more, so that only its handles keep its space.
+    fn is_deleted(&self) -> bool {
+        false
+    }
     /// Whether anybody else can still read this file.
     fn other_users(&self) -> OtherUsers {
         OtherUsers::Possible

@@ -36,6 +36,8 @@ pub mod buffer;
 
 pub mod probe;
 
+pub mod lookup;
+
 mod warning_pause;
 
 pub mod os;
@@ -47,7 +49,7 @@ pub use disk::{Advice, Disk, Entry, File, FileKind, LockError, Metadata, OpenOpt
 pub use distribution::{BucketCounts, Distribution};
 pub use failure::{Panicked, contained};
 pub use net::{Disconnector, Listener, Stream};
-pub use task::{Stopped, Task};
+pub use task::{FULL_TURN, LONG_TURN, Stopped, Task};
 pub use time::MonoTime;
 pub use usage::ProcessUsage;
 pub use warning_pause::WarningPause;
@@ -111,6 +113,51 @@ pub trait Env: Clone + Send + Sync + 'static {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static;
 
+    /// Returns the environment of the same node for the work that keeps it in its cluster: heartbeats, the quorum, the controller,
+    /// metadata and health checks. Its tasks have threads of their own, so that no load of clients delays them (ADR 67).
+    fn control_plane(&self) -> Self {
+        self.clone()
+    }
+
+    /// Like [`Env::spawn`], for a task whose work a client can enlarge.
+    ///
+    /// A *turn* is the time for which a task runs before it waits again. Tasks with short turns go first, the others share the
+    /// remaining time equally, and a task whose turns are long is moved to other threads. The following methods have an effect only
+    /// in such a task, and none in simulation, where work takes no time.
+    fn spawn_for_client<F>(&self, name: &'static str, future: F) -> Task
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn(name, future)
+    }
+    /// Whether the current turn has lasted for [`FULL_TURN`].
+    fn is_turn_over(&self) -> bool {
+        false
+    }
+    /// Lets other tasks run if [`Env::is_turn_over`]. Call it in each loop that a client can keep from waiting.
+    fn yield_if_turn_over(&self) -> impl Future<Output = ()> + Send {
+        async {
+            if self.is_turn_over() {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+    /// Whether the current turn was scheduled for work of this length. If not, the next one is, and the caller should yield.
+    /// Without this call, a task counts as expensive only after its first long turn.
+    fn request_turn(&self, _length: Duration) -> bool {
+        true
+    }
+    /// Waits for a turn that was scheduled for work of this length. See [`Env::request_turn`].
+    fn begin_turn(&self, length: Duration) -> impl Future<Output = ()> + Send {
+        async move {
+            if !self.request_turn(length) {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+    /// Lets the current task go first from now on, however long its turns are.
+    fn prioritize_task(&self) {}
+
     /// Returns an environment on the same machine for a node that starts now. Earlier failures of
     /// other nodes do not affect it. If it fails, this environment is marked as failed too.
     fn for_new_node(&self) -> Self {
@@ -152,13 +199,14 @@ pub trait Env: Clone + Send + Sync + 'static {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let env = self.clone();
-        self.spawn(name, async move {
-            future.await;
-            if !env.is_node_stopping() {
-                env.fail_node(&format!("the task {name} ended unexpectedly"));
-            }
-        })
+        self.spawn(name, fail_node_after(self.clone(), name, future))
+    }
+    /// Like [`Env::spawn_lasting`], on a thread of its own. For a task that may compute for long.
+    fn spawn_lasting_dedicated<F>(&self, name: &'static str, future: F) -> Task
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn_dedicated(name, fail_node_after(self.clone(), name, future))
     }
     /// Reports that this node is shutting down: its tasks may end from now on.
     fn stop_node(&self) {}
@@ -221,6 +269,10 @@ pub trait Env: Clone + Send + Sync + 'static {
         host: &str,
         port: u16,
     ) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send;
+    /// The last good addresses of this process, for [`lookup::addresses`]. `None` if the environment keeps none.
+    fn address_cache(&self) -> Option<&lookup::AddressCache> {
+        None
+    }
 
     /// Runs `future`, but at most for `limit`.
     ///
@@ -242,6 +294,13 @@ pub trait Env: Clone + Send + Sync + 'static {
                 () = sleep => Err(time::Elapsed),
             }
         }
+    }
+}
+
+async fn fail_node_after(env: impl Env, name: &'static str, task: impl Future<Output = ()>) {
+    task.await;
+    if !env.is_node_stopping() {
+        env.fail_node(&format!("the task {name} ended unexpectedly"));
     }
 }
 

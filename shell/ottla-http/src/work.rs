@@ -3,6 +3,8 @@
 //! Such work needs a worker slot, called a "turn". The node has a fixed number of slots, and each owner (a caller or a shared
 //! reader) gets at most a quarter. Long work releases its slot between two records, so that it delays only its own owner, and only
 //! for the time of one record.
+//!
+//! Outside a worker slot, use [`aside`] only for a single pass over bytes whose memory is already accounted for.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -12,10 +14,10 @@ use std::time::Duration;
 
 use ottla_broker::callers::HttpCaller;
 use ottla_env::os::OsEnv;
+pub use ottla_env::os::aside;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Uuid;
 use parking_lot::Mutex;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// One pass over this many bytes takes less than a millisecond, so it may run on a network thread.
@@ -136,16 +138,6 @@ impl HttpWork {
         if let Some((_permits, began)) = progress.turn.take() {
             progress.spent += self.workers.env.now().since(began);
         }
-    }
-}
-
-/// Runs `work` on this thread. If it `is_long`, another thread takes over the network tasks meanwhile. Outside a worker slot, use
-/// this only for a single pass over bytes whose memory is already accounted for.
-pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
-    let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-    match is_long && Handle::try_current().is_ok_and(has_threads) {
-        true => tokio::task::block_in_place(work),
-        false => work(),
     }
 }
 

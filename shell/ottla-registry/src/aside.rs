@@ -19,7 +19,7 @@ const CALLER_PLACES: usize = TURNS_MIN / 2;
 /// Runs blocking `work` on this thread, while another runtime thread takes over this thread's tasks. A single-threaded runtime just
 /// runs it.
 pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
-    if workers().is_some() { tokio::task::block_in_place(work) } else { work() }
+    ottla_env::os::aside(true, work)
 }
 
 fn workers() -> Option<usize> {

@@ -7,10 +7,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::calls::longest_disk_call;
@@ -20,15 +19,14 @@ use super::disk::OsDisk;
 use super::limits;
 use super::memory;
 use super::net::{Families, OsListener, OsStream};
-use super::pool::ThreadPool;
-use super::portable;
+use super::plane::{IS_CONTROL_THREAD, Plane};
+use super::{portable, turns};
 use crate::Env;
 use crate::failure::NodeFailure;
+use crate::lookup::AddressCache;
 use crate::task::{BoxedTask, Stopped, Task};
 use crate::time::MonoTime;
 
-/// Number of threads for blocking disk reads. Enough to keep a disk's queue busy.
-const BLOCKING_THREADS: usize = 4;
 /// Longest wait for the runtime's tasks when [`run`] returns.
 const RUNTIME_STOP_LIMIT: Duration = Duration::from_secs(1);
 
@@ -38,12 +36,15 @@ pub struct OsEnv {
     pub(super) inner: Arc<OsEnvInner>,
     disk: OsDisk,
     pub(super) failure: NodeFailure,
+    is_control_plane: bool,
 }
 
 pub(super) struct OsEnvInner {
-    runtime: Handle,
+    data_plane: Plane,
+    /// Started on first use, because only a node needs it.
+    control_plane: OnceLock<io::Result<Plane>>,
     origin: ClockZero,
-    pool: ThreadPool,
+    addresses: AddressCache,
     /// Each dedicated thread holds a clone.
     threads: Arc<()>,
 }
@@ -57,23 +58,59 @@ impl OsEnv {
     /// # Panics
     /// Outside a tokio runtime.
     pub fn new() -> io::Result<OsEnv> {
-        let pool = ThreadPool::start(BLOCKING_THREADS)?;
-        let runtime = Handle::current();
-        let origin = ClockZero::now();
-        let inner = OsEnvInner { runtime, origin, pool, threads: Arc::default() };
-        Ok(OsEnv { inner: Arc::new(inner), disk: OsDisk, failure: NodeFailure::new() })
+        let inner = Arc::new(OsEnvInner {
+            data_plane: Plane::data()?,
+            control_plane: OnceLock::new(),
+            origin: ClockZero::now(),
+            addresses: AddressCache::default(),
+            threads: Arc::default(),
+        });
+        Ok(OsEnv { inner, disk: OsDisk, failure: NodeFailure::new(), is_control_plane: false })
+    }
+
+    /// Lets this environment's threads poll a socket that another plane has accepted.
+    ///
+    /// # Errors
+    /// Those of epoll_ctl(2). The connection is closed then.
+    pub fn adopt(&self, stream: OsStream) -> io::Result<OsStream> {
+        let _context = self.own_plane().runtime.enter();
+        stream.register_again()
+    }
+
+    /// The plane for new tasks and listeners.
+    fn own_plane(&self) -> &Plane {
+        self.plane(self.is_control_plane)
+    }
+
+    /// The plane for timers and blocking work.
+    ///
+    /// Tasks of both planes call into shared parts, such as a log, and each part has only one environment. So the calling thread
+    /// decides. Otherwise the quorum could wait for a timer of the data plane, and clients could fill the control plane's pool.
+    fn callers_plane(&self) -> &Plane {
+        self.plane(IS_CONTROL_THREAD.get())
+    }
+
+    fn plane(&self, is_control_plane: bool) -> &Plane {
+        if is_control_plane && let Some(Ok(control_plane)) = self.inner.control_plane.get() {
+            return control_plane;
+        }
+        &self.inner.data_plane
     }
 
     fn spawn_boxed(&self, name: &'static str, future: BoxedTask) -> Task {
         let (ended, done) = oneshot::channel();
         let guard = self.failure.guard(name);
-        let running = self.inner.runtime.spawn(async move {
+        let running = self.own_plane().runtime.spawn(async move {
             let _guard = guard;
             future.await;
             let _ = ended.send(());
         });
         let handle = running.abort_handle();
         Task { done, abort: Arc::new(move || handle.abort()) }
+    }
+
+    fn spawn_in_turns(&self, name: &'static str, future: BoxedTask) -> Task {
+        self.spawn_boxed(name, Box::pin(Arc::clone(&self.own_plane().turns).run(future)))
     }
 
     fn spawn_needed_thread(&self, name: &'static str, future: BoxedTask) -> Task {
@@ -87,15 +124,18 @@ impl OsEnv {
     fn spawn_thread(&self, name: &'static str, future: BoxedTask) -> io::Result<Task> {
         let (ended, done) = oneshot::channel();
         let stop = Arc::new(Stop::default());
-        let runtime = self.inner.runtime.clone();
+        let runtime = self.own_plane().runtime.clone();
+        let is_control_plane = self.is_control_plane;
         let stop_request = stop.clone();
         let guard = self.failure.guard(name);
         let counted = Arc::clone(&self.inner.threads);
         let body = move || {
-            let _counted = counted;
+            IS_CONTROL_THREAD.set(is_control_plane);
             let _guard = guard;
             let _context = runtime.enter();
-            if block_on_until(future, &stop_request) {
+            let has_ended = block_on_until(future, &stop_request);
+            drop(counted);
+            if has_ended {
                 let _ = ended.send(());
             }
         };
@@ -129,16 +169,21 @@ fn run_boxed(workers: Option<usize>, main: BoxedMain<'_>) -> io::Result<()> {
     }
     builder.on_thread_park(limits::collect_before_sleep);
     let runtime = builder.enable_all().thread_name("ottla-net").build()?;
-    let has_threads = runtime.block_on(async {
+    let env = runtime.block_on(async {
         let env = OsEnv::new()?;
         main(env.clone()).await;
-        io::Result::Ok(Arc::strong_count(&env.inner.threads) > 1)
+        io::Result::Ok(env)
     })?;
-    match has_threads {
-        // A dedicated thread still runs, and its timers would panic without the runtime. So leak the runtime until the process
-        // ends.
-        true => std::mem::forget(runtime),
-        false => runtime.shutdown_timeout(RUNTIME_STOP_LIMIT),
+    let has_threads = Arc::strong_count(&env.inner.threads) > 1;
+    let control_runtime = env.plane(true).own_runtime.lock().take();
+    // The data plane stops first, because a task that has moved there may still have a timer of the control plane.
+    for runtime in std::iter::once(runtime).chain(control_runtime) {
+        match has_threads {
+            // A dedicated thread still runs, and its timers would panic without the runtime. So leak the runtime until the process
+            // ends.
+            true => std::mem::forget(runtime),
+            false => runtime.shutdown_timeout(RUNTIME_STOP_LIMIT),
+        }
     }
     Ok(())
 }
@@ -154,7 +199,7 @@ impl Env for OsEnv {
     }
 
     fn usage(&self) -> crate::ProcessUsage {
-        super::usage::read(&self.inner.runtime)
+        super::usage::read(&self.inner.data_plane)
     }
 
     fn wall_ms(&self) -> i64 {
@@ -162,7 +207,7 @@ impl Env for OsEnv {
     }
 
     fn sleep_until(&self, at: MonoTime) -> OsSleep {
-        let _context = self.inner.runtime.enter();
+        let _context = self.callers_plane().runtime.enter();
         self.inner.origin.sleep_until(at)
     }
 
@@ -190,6 +235,34 @@ impl Env for OsEnv {
         self.spawn_boxed(name, Box::pin(future))
     }
 
+    fn spawn_for_client<F>(&self, name: &'static str, future: F) -> Task
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn_in_turns(name, Box::pin(future))
+    }
+
+    fn is_turn_over(&self) -> bool {
+        turns::is_over()
+    }
+
+    fn request_turn(&self, length: Duration) -> bool {
+        turns::request(length)
+    }
+
+    fn prioritize_task(&self) {
+        turns::prioritize();
+    }
+
+    fn control_plane(&self) -> OsEnv {
+        if let Err(error) = self.inner.control_plane.get_or_init(Plane::control) {
+            self.fail_node(&format!(
+                "the threads of the control plane could not be started: {error}"
+            ));
+        }
+        OsEnv { is_control_plane: true, ..self.clone() }
+    }
+
     fn spawn_dedicated<F>(&self, name: &'static str, future: F) -> Task
     where
         F: Future<Output = ()> + Send + 'static,
@@ -210,7 +283,7 @@ impl Env for OsEnv {
         F: FnOnce() -> T + Send + 'static,
     {
         let guard = self.failure.guard("on the blocking pool");
-        self.inner.pool.run(move || {
+        self.callers_plane().pool.run(move || {
             let _guard = guard;
             work()
         })
@@ -272,12 +345,12 @@ impl Env for OsEnv {
     }
 
     async fn listen(&self, address: SocketAddr) -> io::Result<OsListener> {
-        let _context = self.inner.runtime.enter();
+        let _context = self.own_plane().runtime.enter();
         OsListener::bind(address, Families::All)
     }
 
     async fn listen_beside_ipv4(&self, address: SocketAddr) -> io::Result<OsListener> {
-        let _context = self.inner.runtime.enter();
+        let _context = self.own_plane().runtime.enter();
         OsListener::bind(address, Families::Single)
     }
 
@@ -287,6 +360,10 @@ impl Env for OsEnv {
 
     async fn connect(&self, address: SocketAddr) -> io::Result<OsStream> {
         OsStream::connect(address).await
+    }
+
+    fn address_cache(&self) -> Option<&AddressCache> {
+        Some(&self.inner.addresses)
     }
 
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {

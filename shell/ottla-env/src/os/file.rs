@@ -306,6 +306,10 @@ impl File for OsFile {
         }
     }
 
+    fn is_deleted(&self) -> bool {
+        watched(|| rustix::fs::fstat(&self.file)).is_ok_and(|found| found.st_nlink == 0)
+    }
+
     fn other_users(&self) -> OtherUsers {
         #[cfg(target_os = "linux")]
         if !portable::is_on() {

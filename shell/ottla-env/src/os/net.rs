@@ -149,6 +149,20 @@ impl OsStream {
         Ok(OsStream::new(stream))
     }
 
+    /// Moves the socket to the runtime in whose context this is called.
+    pub(super) fn register_again(self) -> io::Result<OsStream> {
+        drop(self.shared);
+        TcpStream::from_std(self.socket.into_std()?).map(OsStream::new)
+    }
+
+    /// Waits for bytes, and copies them without removing them from the socket. Returns 0 at the end of the stream.
+    ///
+    /// # Errors
+    /// Those of recv(2).
+    pub async fn peek(&self, into: &mut [u8]) -> io::Result<usize> {
+        self.socket.peek(into).await
+    }
+
     /// The two ends of a connection that no other process can reach. They have no addresses.
     ///
     /// # Errors

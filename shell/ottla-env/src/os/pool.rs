@@ -34,12 +34,12 @@ pub(super) struct ThreadPool {
 }
 
 impl ThreadPool {
-    pub(super) fn start(threads: usize) -> io::Result<ThreadPool> {
+    pub(super) fn start(name: &str, threads: usize) -> io::Result<ThreadPool> {
         let queue = Mutex::new(JobQueue { jobs: VecDeque::new(), closed: false });
         let pool = ThreadPool { inner: Arc::new(PoolInner { queue, filled: Condvar::new() }) };
         for index in 0..threads {
             let inner = pool.inner.clone();
-            let name = format!("ottla-disk-{index}");
+            let name = format!("{name}-{index}");
             std::thread::Builder::new().name(name).spawn(move || work(&inner))?;
         }
         Ok(pool)

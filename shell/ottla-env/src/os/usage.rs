@@ -3,19 +3,20 @@
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use tokio::runtime::Handle;
 
+use super::plane::Plane;
 use crate::usage::ProcessUsage;
 
-pub(super) fn read(runtime: &Handle) -> ProcessUsage {
+pub(super) fn read(data_plane: &Plane) -> ProcessUsage {
     let text = |path| std::fs::read_to_string(path).unwrap_or_default();
     let status = text("/proc/self/status");
     let io = text("/proc/self/io");
     let bytes = |name| number(&status, name).map(|kib| kib * 1024);
     let files = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
-    let metrics = runtime.metrics();
+    let metrics = data_plane.runtime.metrics();
     let workers = metrics.num_workers();
     let busy: Duration = (0..workers).map(|at| metrics.worker_total_busy_duration(at)).sum();
+    let busy = busy + data_plane.turns.time_of_long_turns();
     ProcessUsage {
         processor_time: clock_gettime(ClockId::ProcessCPUTime).try_into().ok(),
         resident_bytes: bytes("VmRSS:"),

@@ -4,12 +4,13 @@
 //! lock. (Waking one of our own tasks only touches the ready list.)
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
@@ -22,6 +23,7 @@ use super::spinning::{LimitedStep, RecentSteps, SpinLimits};
 use super::timers::SimTimers;
 use super::trace::Trace;
 use crate::failure::NodeFailure;
+use crate::lookup::AddressCache;
 use crate::time::MonoTime;
 
 /// The wall clock of a machine without skew when a world begins: 2026-01-01.
@@ -82,11 +84,21 @@ impl Wake for Wakeup {
 struct TaskSlot {
     node: MachineId,
     name: &'static str,
+    threads: TaskThreads,
     /// `None` while the task is polled.
     future: Option<BoxedFuture>,
     polls: u64,
     recent: RecentSteps,
     wakeup: Arc<Wakeup>,
+}
+
+/// The threads on which a task would run on a real machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TaskThreads {
+    /// Those that also serve clients.
+    DataPlane,
+    /// The control plane, a dedicated thread, or a pool for blocking work.
+    Other,
 }
 
 /// A simulated machine.
@@ -102,6 +114,11 @@ pub(super) struct SimMachine {
     pub(super) clock: Arc<AtomicI64>,
     /// `Some` while the machine is paused: its tasks that are ready to run.
     pub(super) paused: Option<BTreeSet<TaskId>>,
+    /// `Some` while the data plane gets no processor time: its tasks that are ready to run.
+    pub(super) starved: Option<BTreeSet<TaskId>>,
+    pub(super) lookup_delay: Duration,
+    /// The addresses that the running process has looked up.
+    pub(super) addresses: AddressCache,
     /// Failure state of the running process.
     pub(super) failure: NodeFailure,
     pub(super) panics: Panics,
@@ -114,6 +131,8 @@ pub(super) struct SimWorld {
     pub(super) random: Random,
     pub(super) timers: SimTimers,
     pub(super) nodes: Vec<SimMachine>,
+    /// Further host names of machines.
+    pub(super) aliases: BTreeMap<String, MachineId>,
     pub(super) network: SimNetwork,
     pub(super) trace: Trace,
     /// Number of polls so far.
@@ -175,10 +194,14 @@ impl SimWorld {
         self.tasks.get_mut(id as usize)?.take()
     }
 
-    /// Whether the task must wait because its machine is paused. If so, it is remembered.
+    /// Whether the task must wait because its machine is paused or starved. If so, it is remembered.
     fn is_held(&mut self, id: TaskId) -> bool {
-        let Some(node) = self.task(id).map(|slot| slot.node) else { return false };
-        let Some(held) = &mut self.node(node).paused else { return false };
+        let Some(&mut TaskSlot { node, threads, .. }) = self.task(id) else { return false };
+        let held = match self.node(node) {
+            SimMachine { paused: Some(held), .. } => held,
+            SimMachine { starved: Some(held), .. } if threads == TaskThreads::DataPlane => held,
+            _ => return false,
+        };
         held.insert(id);
         true
     }
@@ -233,6 +256,7 @@ impl SimCore {
             random: Random::new(seed),
             timers: SimTimers::default(),
             nodes: Vec::new(),
+            aliases: BTreeMap::new(),
             network: SimNetwork::new(),
             trace: Trace::default(),
             steps: 0,
@@ -269,6 +293,7 @@ impl SimCore {
         &self,
         (node, process): (MachineId, u64),
         name: &'static str,
+        threads: TaskThreads,
         future: BoxedFuture,
     ) -> Option<TaskId> {
         let mut world = self.world.lock();
@@ -281,7 +306,8 @@ impl SimCore {
         let wakeup = self.wakeup(id);
         let future = Some(future);
         let recent = RecentSteps::default();
-        let slot = TaskSlot { node, name, future, polls: 0, recent, wakeup: wakeup.clone() };
+        let slot =
+            TaskSlot { node, name, threads, future, polls: 0, recent, wakeup: wakeup.clone() };
         world.tasks.push(Some(Box::new(slot)));
         wakeup.wake();
         Some(id)
@@ -296,6 +322,12 @@ impl SimCore {
     /// Lets a paused machine continue.
     pub(super) fn resume(&self, node: MachineId) {
         let held = self.world.lock().node(node).paused.take().unwrap_or_default();
+        held.into_iter().for_each(|id| self.ready.add(id));
+    }
+
+    /// Lets the data plane of a starved machine continue.
+    pub(super) fn end_starvation(&self, node: MachineId) {
+        let held = self.world.lock().node(node).starved.take().unwrap_or_default();
         held.into_iter().for_each(|id| self.ready.add(id));
     }
 

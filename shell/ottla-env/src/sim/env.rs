@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::core::{SimCore, SimWorld};
+use super::core::{SimCore, SimWorld, TaskThreads};
 use super::disk::SimDisk;
 use super::network::{Arrival, MachineId};
 use super::panics::panic_point;
@@ -19,6 +19,7 @@ use super::stream::{SimListener, SimStream};
 use super::timers::TimerKey;
 use crate::Env;
 use crate::failure::NodeFailure;
+use crate::lookup::AddressCache;
 use crate::task::{BoxedTask, Stopped, Task};
 use crate::time::MonoTime;
 
@@ -38,6 +39,9 @@ pub struct SimEnv {
     failure: NodeFailure,
     /// Time at which a task began to wait for a disk that hangs; `u64::MAX` if none waits.
     hangs_since: Arc<AtomicU64>,
+    /// The threads of the tasks that [`Env::spawn`] starts.
+    threads: TaskThreads,
+    addresses: AddressCache,
 }
 
 /// See [`Env::sleep_until`].
@@ -81,13 +85,14 @@ impl Drop for SimSleep {
 
 impl SimEnv {
     pub(super) fn new(core: Arc<SimCore>, node: MachineId) -> SimEnv {
-        let (process, disk, failure) = {
+        let (process, disk, failure, addresses) = {
             let mut world = core.lock();
             let node = world.node(node);
-            (node.process, node.disk.clone(), node.failure.clone())
+            (node.process, node.disk.clone(), node.failure.clone(), node.addresses.clone())
         };
         let hangs_since = Arc::new(AtomicU64::new(u64::MAX));
-        SimEnv { core, node, process, disk, failure, hangs_since }
+        let threads = TaskThreads::DataPlane;
+        SimEnv { core, node, process, disk, failure, hangs_since, threads, addresses }
     }
 
     /// The address of this machine.
@@ -133,7 +138,7 @@ impl SimEnv {
         Some(Ok(SimStream::new(&self.core, ends)))
     }
 
-    fn spawn_boxed(&self, name: &'static str, future: BoxedTask) -> Task {
+    fn spawn_boxed(&self, name: &'static str, threads: TaskThreads, future: BoxedTask) -> Task {
         panic_point();
         let (ended, done) = oneshot::channel();
         let guard = self.failure.guard(name);
@@ -142,7 +147,7 @@ impl SimEnv {
             future.await;
             let _ = ended.send(());
         });
-        let id = self.core.spawn((self.node, self.process), name, future);
+        let id = self.core.spawn((self.node, self.process), name, threads, future);
         // Weak, because a task may hold its own handle, which must not keep the world alive.
         let core = Arc::downgrade(&self.core);
         let abort = move || {
@@ -188,14 +193,18 @@ impl Env for SimEnv {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.spawn_boxed(name, Box::pin(future))
+        self.spawn_boxed(name, self.threads, Box::pin(future))
+    }
+
+    fn control_plane(&self) -> SimEnv {
+        SimEnv { threads: TaskThreads::Other, ..self.clone() }
     }
 
     fn spawn_dedicated<F>(&self, name: &'static str, future: F) -> Task
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.spawn_boxed(name, Box::pin(future))
+        self.spawn_boxed(name, TaskThreads::Other, Box::pin(future))
     }
 
     fn run_blocking<T, F>(&self, work: F) -> impl Future<Output = Result<T, Stopped>> + Send
@@ -207,6 +216,7 @@ impl Env for SimEnv {
         let env = self.clone();
         self.spawn_boxed(
             "blocking",
+            TaskThreads::Other,
             Box::pin(async move {
                 env.disk_pause().await;
                 if !sender.is_closed() {
@@ -315,9 +325,18 @@ impl Env for SimEnv {
         Err(ErrorKind::TimedOut.into())
     }
 
+    fn address_cache(&self) -> Option<&AddressCache> {
+        Some(&self.addresses)
+    }
+
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        let delay = self.core.lock().node(self.node).lookup_delay;
+        if !delay.is_zero() && host.parse::<IpAddr>().is_err() {
+            self.sleep(delay).await;
+        }
         let world = self.core.lock();
         let named = world.nodes.iter().position(|node| node.name == host);
+        let named = named.or_else(|| world.aliases.get(host).map(|node| usize::from(node.0)));
         let ip = match (host.parse::<IpAddr>(), named) {
             (Ok(ip), _) => ip,
             (Err(_), Some(index)) => address_of(MachineId(index as u8)),

@@ -18,6 +18,7 @@ use super::random::Random;
 use super::spinning::SpinLimits;
 use super::trace::Trace;
 use crate::failure::NodeFailure;
+use crate::lookup::AddressCache;
 use crate::time::MonoTime;
 
 /// Virtual time that one [`Sim::block_on`] may take. A longer run is treated as endless.
@@ -82,6 +83,9 @@ impl Sim {
             drift_ppm,
             clock,
             paused: None,
+            starved: None,
+            lookup_delay: Duration::ZERO,
+            addresses: AddressCache::default(),
             failure: NodeFailure::new(),
             panics: Panics::default(),
         });
@@ -263,6 +267,32 @@ impl Sim {
         self.core.resume(node);
     }
 
+    /// Stops the tasks of the machine's data plane, as if clients kept all of its threads. The control plane, dedicated threads and
+    /// blocking work go on.
+    pub fn starve(&self, name: &str) {
+        let node = self.named(name);
+        self.core.lock().node(node).starved.get_or_insert_default();
+    }
+
+    /// Ends the effect of [`Sim::starve`].
+    pub fn end_starvation(&self, name: &str) {
+        self.core.end_starvation(self.named(name));
+    }
+
+    /// Lets each of the machine's lookups of a host name take this long, also after a restart.
+    pub fn set_lookup_delay(&self, name: &str, delay: Duration) {
+        let node = self.named(name);
+        self.core.lock().node(node).lookup_delay = delay;
+    }
+
+    /// Lets the host name `alias` resolve to the machine of that name, or to nothing.
+    pub fn set_alias(&self, alias: &str, name: Option<&str>) {
+        match name.map(|name| self.named(name)) {
+            Some(node) => self.core.lock().aliases.insert(alias.to_owned(), node),
+            None => self.core.lock().aliases.remove(alias),
+        };
+    }
+
     /// Makes a run panic after this much virtual time or this many steps. This finds runs that
     /// never end or loop forever.
     pub fn set_limits(&self, time: Duration, steps: u64) {
@@ -384,6 +414,8 @@ impl Sim {
         let node = world.node(node);
         node.process += 1;
         node.paused = None;
+        node.starved = None;
+        node.addresses = AddressCache::default();
         node.up.send_replace(false);
     }
 

@@ -207,6 +207,10 @@ impl File for SimFile {
 
     fn advise(&self, _position: u64, _len: u64, _advice: Advice) {}
 
+    fn is_deleted(&self) -> bool {
+        !self.disk.live.lock().state.tree.files().any(|named| named == self.inode)
+    }
+
     /// A removed name that a power cut may restore counts as a possible user too.
     fn other_users(&self) -> OtherUsers {
         let live = self.disk.live.lock();

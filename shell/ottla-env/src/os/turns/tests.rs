@@ -1,0 +1,131 @@
+//! Tests the scheduling of turns. A task that blocks its thread until another task has run stands for long work.
+
+use std::pin::Pin;
+use std::sync::mpsc;
+use std::task::Waker;
+
+use super::*;
+use crate::Env;
+
+/// Only a failing test waits this long.
+const HANG_LIMIT: Duration = Duration::from_secs(30);
+
+fn poll_once<F: Future>(future: &mut Pin<Box<F>>) -> Option<F::Output> {
+    match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(output) => Some(output),
+        Poll::Pending => None,
+    }
+}
+
+fn compute_for(length: Duration) {
+    let used = || ThreadClock::read(Instant::now()).used;
+    let end = used() + length;
+    while used() < end {}
+}
+
+#[test]
+fn a_slot_goes_to_the_task_whose_last_turn_was_shortest_and_skips_those_that_left() {
+    let queue = FairQueue::new(1);
+    let mut entries = [0, 30, 1, 2].map(|ms| Box::pin(queue.enter(Duration::from_millis(ms))));
+    let slots = entries.each_mut().map(poll_once);
+    assert_eq!(slots.each_ref().map(Option::is_some), [true, false, false, false]);
+    let [_, mut long, cancelled, mut short] = entries;
+    drop(cancelled);
+    drop(slots);
+    assert!(poll_once(&mut long).is_none());
+    assert!(poll_once(&mut short).is_some());
+    assert!(poll_once(&mut long).is_some());
+    assert!(poll_once(&mut Box::pin(queue.enter(Duration::ZERO))).is_some());
+}
+
+#[test]
+fn a_stream_of_new_tasks_starves_nobody() {
+    let queue = FairQueue::new(1);
+    let mut slot = poll_once(&mut Box::pin(queue.enter(Duration::ZERO)));
+    let mut old = Box::pin(queue.enter(FULL_TURN));
+    let passed = (0..100).position(|_| {
+        let is_served = poll_once(&mut old).is_some();
+        let mut new = Box::pin(queue.enter(Duration::ZERO));
+        if poll_once(&mut new).is_none() {
+            drop(slot.take());
+            slot = poll_once(&mut new);
+        }
+        is_served
+    });
+    assert_eq!(passed, Some(5));
+}
+
+#[test]
+fn a_long_turn_is_remembered_for_at_least_one_window_and_at_most_two() {
+    let mut history = TurnHistory::default();
+    history.add(LONG_TURN);
+    (0..WINDOW_TURNS).for_each(|_| history.add(Duration::ZERO));
+    assert_eq!(history.likely_length(), LONG_TURN);
+    (0..WINDOW_TURNS).for_each(|_| history.add(Duration::ZERO));
+    assert_eq!(history.likely_length(), Duration::ZERO);
+}
+
+#[test]
+fn long_work_leaves_the_only_thread_to_other_clients_whether_it_is_announced_or_measured() {
+    for is_announced in [true, false] {
+        let ended = crate::os::run(Some(1), async |env| {
+            let own = env.clone();
+            let long = async move {
+                if is_announced {
+                    own.begin_turn(LONG_TURN).await;
+                } else {
+                    compute_for(2 * LONG_TURN);
+                    own.yield_if_turn_over().await;
+                }
+                let (sender, served) = mpsc::channel();
+                own.spawn_for_client("short", async move { sender.send(()).unwrap() });
+                served.recv_timeout(HANG_LIMIT).unwrap();
+            };
+            env.spawn_for_client("long", long).await
+        });
+        assert_eq!(ended.unwrap(), Ok(()));
+    }
+}
+
+#[test]
+fn a_prioritized_task_runs_while_all_slots_are_taken() {
+    let ended = crate::os::run(Some(1), async |env| {
+        let own = env.clone();
+        let follower = env.clone();
+        let long = async move {
+            own.begin_turn(LONG_TURN).await;
+            let (sender, served) = mpsc::channel();
+            own.spawn_for_client("follower", async move {
+                follower.prioritize_task();
+                follower.begin_turn(LONG_TURN).await;
+                sender.send(()).unwrap();
+            });
+            served.recv_timeout(HANG_LIMIT).unwrap();
+        };
+        env.spawn_for_client("long", long).await
+    });
+    assert_eq!(ended.unwrap(), Ok(()));
+}
+
+#[test]
+fn the_control_plane_has_timers_and_disk_threads_while_all_others_are_blocked() {
+    let ended = crate::os::run(Some(1), async |env| {
+        let own = env.clone();
+        let blocker = async move {
+            let readers = Vec::from_iter((0..16).map(|_| {
+                let (release, released) = mpsc::channel::<()>();
+                (release, own.run_blocking(move || released.recv()))
+            }));
+            let (sender, served) = mpsc::channel();
+            let shared = own.clone();
+            own.control_plane().spawn("heartbeats", async move {
+                shared.sleep(Duration::from_millis(1)).await;
+                shared.run_blocking(move || sender.send(()).unwrap()).await.unwrap();
+            });
+            served.recv_timeout(HANG_LIMIT).unwrap();
+            drop(readers);
+        };
+        env.spawn("blocker", blocker).await
+    });
+    assert_eq!(ended.unwrap(), Ok(()));
+}
