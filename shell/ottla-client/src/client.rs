@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::backoff::Backoff;
 use crate::cluster::{Broker, Cluster};
-use crate::connection::Connection;
+use crate::connection::{Connection, ResolvedPeer};
 use crate::error::{Error, Result};
 use crate::login::Login;
 use crate::options::ClientOptions;
@@ -537,8 +537,15 @@ impl<E: Env> Client<E> {
         let ClientInner { env, security, dialer, .. } = &*self.inner;
         match dialer {
             Some(dial) => dial(broker.map(|id| (id, address.to_owned()))).await,
-            None => Connection::open_untimed(env, address, options, security).await,
+            None => {
+                let peer = ResolvedPeer::look_up(env, address).await?;
+                Connection::open_untimed(env, &peer, options, security).await
+            }
         }
+    }
+
+    pub(crate) fn has_dialer(&self) -> bool {
+        self.inner.dialer.is_some()
     }
 
     /// Closes the connections of a lane.

@@ -20,15 +20,18 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::{Error, Result};
 use crate::login::Login;
-use crate::options::{ClientOptions, host_and_port};
+use crate::options::ClientOptions;
 use crate::security::ClientSecurity;
 
 mod frames;
 mod login;
+mod peer;
 mod versions;
 
 use frames::{read_frames, write_frames};
+pub(crate) use peer::ResolvedPeer;
 use versions::ServedVersions;
+pub(crate) use versions::versions_request;
 
 /// An open connection whose peer has reported its supported versions.
 pub struct Connection<E: Env> {
@@ -70,7 +73,7 @@ const NODE_LOGIN_MAX: Duration = Duration::from_secs(10);
 
 impl<E: Env> Connection<E> {
     /// Connects and asks the peer for its versions. Of the options it uses the client id, the time limits and
-    /// `topics_by_id`.
+    /// `topics_by_id`. The lookup of the host name does not count towards those limits.
     ///
     /// # Errors
     /// If no connection can be opened in time, or the peer has no version in common with this client.
@@ -102,8 +105,9 @@ impl<E: Env> Connection<E> {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
+        let peer = ResolvedPeer::look_up(env, address).await?;
         let limit = options.connect_timeout;
-        let opened = env.timeout(limit, Self::open_untimed(env, address, options, security));
+        let opened = env.timeout(limit, Self::open_untimed(env, &peer, options, security));
         opened.await.unwrap_or_else(|_| Err(no_answer(address, limit)))
     }
 
@@ -119,8 +123,9 @@ impl<E: Env> Connection<E> {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
+        let peer = ResolvedPeer::look_up(env, address).await?;
         let limit = options.connect_timeout;
-        let opened = env.timeout(limit, Self::open_without_login(env, address, options, security));
+        let opened = env.timeout(limit, Self::open_without_login(env, &peer, options, security));
         let connection = opened.await.unwrap_or_else(|_| Err(no_answer(address, limit)))?;
         if security.login.is_none() && security.token.is_none() {
             return Ok(connection);
@@ -134,42 +139,30 @@ impl<E: Env> Connection<E> {
     /// the network has refused, and never that the peer is silent.
     pub(crate) async fn open_untimed(
         env: &E,
-        address: &str,
+        peer: &ResolvedPeer<'_>,
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
-        let connection = Self::open_without_login(env, address, options, security).await?;
+        let connection = Self::open_without_login(env, peer, options, security).await?;
         connection.authenticate(security).await
     }
 
     async fn open_without_login(
         env: &E,
-        address: &str,
+        peer: &ResolvedPeer<'_>,
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
-        let connect = |reason: String| Error::Connect { address: address.to_owned(), reason };
-        let Some((host, port)) = host_and_port(address) else {
-            return Err(Error::Invalid(format!("\"{address}\" is not host:port")));
-        };
-        let mut last = connect("the host name has no address".to_owned());
-        for socket in env.resolve(host, port).await.map_err(|e| connect(e.to_string()))? {
-            match env.connect(socket).await {
-                Ok(stream) => {
-                    let connection = match &security.tls {
-                        // Box the TLS handshake's future, because it is large and would otherwise be part of every caller's future.
-                        Some(tls) => {
-                            Box::pin(Self::encrypted(env, (address, host), stream, options, tls))
-                                .await?
-                        }
-                        None => Self::over(env, address, stream.split(), options),
-                    };
-                    return connection.negotiate(security).await;
-                }
-                Err(error) => last = connect(error.to_string()),
+        let ResolvedPeer { address, host, .. } = *peer;
+        let stream = peer.connect(env).await?;
+        let connection = match &security.tls {
+            // Box the TLS handshake's future, because it is large and would otherwise be part of every caller's future.
+            Some(tls) => {
+                Box::pin(Self::encrypted(env, (address, host), stream, options, tls)).await?
             }
-        }
-        Err(last)
+            None => Self::over(env, address, stream.split(), options),
+        };
+        connection.negotiate(security).await
     }
 
     /// Like [`Connection::open`], on a stream that is connected already.

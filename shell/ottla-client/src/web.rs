@@ -12,7 +12,7 @@ use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AG
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use ottla_env::Env;
+use ottla_env::{Env, lookup};
 use ottla_tls::ClientTls;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -33,14 +33,7 @@ pub fn request(method: &Method, authority: &str, target: &str) -> Builder {
 /// # Errors
 /// If the name cannot be resolved, or the error of the last address that was tried.
 pub async fn connect<E: Env>(env: &E, host: &str, port: u16) -> io::Result<E::Stream> {
-    let mut stream = Err(io::Error::other("the host name has no address"));
-    for socket in env.resolve(host, port).await? {
-        stream = env.connect(socket).await;
-        if stream.is_ok() {
-            break;
-        }
-    }
-    stream
+    lookup::connect_to_first(env, &lookup::current(env, host, port).await?).await
 }
 
 /// Sends a request with its body, and reads the whole response. With `tls`, the server must have a certificate for that host.

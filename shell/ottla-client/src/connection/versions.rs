@@ -64,11 +64,7 @@ fn ceiling(key: ApiKey, topics_by_id: bool) -> Option<i16> {
 /// UNSUPPORTED_VERSION in version 0; then it is asked again in version 0.
 pub(super) async fn ask<E: Env>(connection: &Connection<E>) -> Result<ServedVersions> {
     const ASKED: i16 = 3;
-    let request = ApiVersionsRequest {
-        client_software_name: Str::from("ottla"),
-        client_software_version: Str::from(env!("CARGO_PKG_VERSION")),
-        ..ApiVersionsRequest::default()
-    };
+    let request = versions_request();
     let protocol =
         |reason: String| Error::Protocol { address: connection.address().to_owned(), reason };
     let ended = |_| connection.failure();
@@ -97,6 +93,15 @@ pub(super) async fn ask<E: Env>(connection: &Connection<E>) -> Result<ServedVers
         topics_by_id: connection.versions.topics_by_id,
         served: served.map(|api| (api.api_key, (api.min_version, api.max_version))).collect(),
     })
+}
+
+/// A request that names this client's software.
+pub(crate) fn versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: Str::from("ottla"),
+        client_software_version: Str::from(env!("CARGO_PKG_VERSION")),
+        ..ApiVersionsRequest::default()
+    }
 }
 
 /// The response header of ApiVersions is always version 0: only the correlation id.

@@ -10,12 +10,12 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::http::response::Parts;
 use hyper_util::rt::TokioIo;
-use ottla_env::{Env, MonoTime};
+use ottla_env::{Env, MonoTime, lookup};
 use ottla_tls::ClientTls;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
-use super::{WebAddress, connect, fault};
+use super::{WebAddress, fault};
 
 /// The idle connections to one server. There are never more than the caller has had requests at one time.
 pub struct ConnectionPool<E: Env> {
@@ -118,8 +118,9 @@ impl<E: Env> ConnectionPool<E> {
 
     async fn open_socket(&self) -> io::Result<Box<dyn Socket>> {
         let WebAddress { host, port, .. } = &self.address;
+        let sockets = lookup::current(&self.env, host, *port).await?;
         let opening = async {
-            let stream = connect(&self.env, host, *port).await?;
+            let stream = lookup::connect_to_first(&self.env, &sockets).await?;
             let Some(tls) = &self.tls else { return Ok(Box::new(stream) as Box<dyn Socket>) };
             match tls.connect(host, stream).await {
                 Ok(session) => Ok(Box::new(session) as Box<dyn Socket>),

@@ -1,12 +1,14 @@
 //! Queries all nodes of a cluster concurrently: every node about itself, and a few about the whole cluster. The first successful
-//! response to each request is used. Everything ends after [`ASK_MAX`], even if a node is down or hangs.
+//! response to each request is used. Everything ends after [`ASK_MAX`], even if a node is down or hangs. The time for
+//! which slow name servers delay all lookups does not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ottla_env::{Env, MonoTime};
+use futures_util::future::select_ok;
+use ottla_env::{Env, MonoTime, lookup};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::private_fields::{BalancerFinding, SlowBroker};
@@ -19,7 +21,7 @@ use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::node_build::NodeBuild;
-use crate::options::ClientOptions;
+use crate::options::{ClientOptions, host_and_port};
 use crate::topic_partition::TopicPartition;
 
 /// Time limit for all requests together, except the one for `min.insync.replicas`.
@@ -36,7 +38,7 @@ const REPORTS_MAX: usize = 64;
 pub enum NodeContact {
     /// The node answered.
     Answers,
-    /// The machine or the network refused the connection.
+    /// The machine or the network refused the connection, or another node has the address by now.
     Gone,
     /// The address did not refuse the connection, and no response came.
     Silent,
@@ -87,15 +89,21 @@ struct AskRound<E: Env> {
     options: ClientOptions,
     cluster_reporters: AtomicUsize,
     brokers: BTreeSet<i32>,
+    cluster_id: Str,
     reports: mpsc::Sender<NodeReport>,
 }
 
 /// Asks the cluster at the client's bootstrap addresses.
 pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAnswers> {
     let env = client.env();
+    wait_for_names(client, &client.options().bootstrap).await?;
     let deadline = env.now() + ASK_MAX;
     let options = ClientOptions { request_timeout: ASK_MAX, ..client.options().clone() };
     let (first, cluster_id, brokers) = first_answer(client, &options, deadline).await?;
+    let addresses = Vec::from_iter(brokers.iter().map(BrokerListing::address));
+    let began = env.now();
+    let _each_node_reports_it = wait_for_names(client, &addresses).await;
+    let deadline = deadline + env.now().since(began);
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
     let client_of_round = client.clone();
@@ -105,6 +113,7 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
         options,
         cluster_reporters,
         brokers: ids,
+        cluster_id: Str::copy_from(&cluster_id),
         reports,
     });
     // Ask about the cluster on this connection too: behind a forwarded port, no other address may work.
@@ -142,6 +151,25 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
         answers.min_insync = min_insync(client, &address, &answers).await;
     }
     Ok(answers)
+}
+
+/// Begins the lookups of these addresses, and waits until the name servers have answered one. It does not wait for all, because
+/// the name of a stopped container may take long to fail. If they all fail quickly, the connections report that.
+async fn wait_for_names<E: Env>(client: &Client<E>, addresses: &[String]) -> Result<()> {
+    let env = client.env();
+    let hosts = Vec::from_iter(addresses.iter().filter_map(|address| host_and_port(address)));
+    if hosts.is_empty() || client.has_dialer() {
+        return Ok(());
+    }
+    let began = env.now();
+    hosts.iter().for_each(|(host, _)| lookup::prefetch(env, host));
+    let lookups = hosts.iter().map(|(host, port)| Box::pin(lookup::current(env, host, *port)));
+    match select_ok(lookups).await {
+        Err(error) if env.now().since(began) >= ASK_MAX => {
+            Err(Error::Connect { address: addresses.join(","), reason: error.to_string() })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the first node that answers, with the cluster's id and its brokers.
@@ -229,26 +257,31 @@ async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
     let opened = client.open_apart(Some(id), &address, options);
     let connection = match client.env().timeout(ASK_MAX, opened).await {
         Ok(Ok(connection)) => connection,
-        Ok(Err(Error::Connect { .. })) => {
-            let own = NodeAnswers { contact: Some(NodeContact::Gone), ..NodeAnswers::default() };
-            // Sending fails if the round has ended.
-            let _late = round.reports.send(NodeReport::Node(id, own)).await;
-            return;
-        }
+        Ok(Err(Error::Connect { .. })) => return report_gone(&round, id).await,
         // A node without a report counts as silent.
         _ => return,
     };
-    let (log_dirs, is_closed, build) = tokio::join!(
+    let (is_other_node, log_dirs, is_closed, build) = tokio::join!(
+        questions::is_other_node(&connection, &round.cluster_id, id),
         questions::log_dirs(&connection),
         questions::is_closed(&connection, id),
         questions::build(&connection)
     );
+    if is_other_node {
+        return report_gone(&round, id).await;
+    }
     let contact = Some(NodeContact::Answers);
     let (log_dirs, findings) = log_dirs.unwrap_or_default();
     let is_closed = is_closed.unwrap_or_default();
     let own = NodeAnswers { contact, build, log_dirs, findings, is_closed };
     let _late = round.reports.send(NodeReport::Node(id, own)).await;
     report_cluster(round, connection).await;
+}
+
+async fn report_gone<E: Env>(round: &AskRound<E>, id: i32) {
+    let own = NodeAnswers { contact: Some(NodeContact::Gone), ..NodeAnswers::default() };
+    // Sending fails if the round has ended.
+    let _late = round.reports.send(NodeReport::Node(id, own)).await;
 }
 
 /// Asks a node about the whole cluster. A connection returns its responses in the order of the requests, so the request that needs
