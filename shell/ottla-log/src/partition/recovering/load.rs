@@ -167,19 +167,25 @@ impl<E: Env> RecoveringLog<E> {
         let mut state = self.state.lock();
         let mut record = SegmentRecord { modified_ms, ..known };
         let mut write_error = None;
+        let mut listing = None;
         let mut take = |position: u64, header: &BatchHeader, batch: &Bytes| {
             if header.base_offset < state.offsets.log_end || header.last_offset() >= upto {
                 return Err(Corruption::new(position, "the log ends before this batch"));
             }
-            // The CRC does not cover the base offset. For the last batch of a file, only the name of the next file can confirm it.
-            let is_last = position + batch.len() as u64 == size;
-            if synced.is_some()
-                && is_last
-                && header.base_offset > state.offsets.log_end
-                && self
-                    .has_file_within(state.offsets.log_end..header.next_offset(), known.base_offset)
-            {
-                return Err(Corruption::new(position, "the next segment has these offsets"));
+            // A batch may skip offsets, because its leader has compacted them. But if a later file has those offsets, the batch is
+            // in the wrong file, or its base offset is damaged, which the CRC does not cover. Taking it would drop that file's
+            // records without a word.
+            let log_end = state.offsets.log_end;
+            if synced.is_some() && header.base_offset > log_end {
+                let files = listing
+                    .get_or_insert_with(|| log_files(self.volume.env.disk(), &self.folder()));
+                let has_offsets = |&(base, bytes): &(i64, u64)| {
+                    let is_next = base > log_end || base == log_end && bytes > 0;
+                    is_next && base > known.base_offset && base < header.next_offset()
+                };
+                if !files.as_ref().is_ok_and(|files| !files.iter().any(has_offsets)) {
+                    return Err(Corruption::new(position, "the next segment has these offsets"));
+                }
             }
             let marker = end_marker(header, batch)?;
             // Write the bytes that were verified. A second read could return older ones, if the kernel has dropped the pages since.
@@ -199,6 +205,7 @@ impl<E: Env> RecoveringLog<E> {
             None => scan(&source, known.size, &mut take).map(drop),
         };
         read.map_err(DiskError::at("read", &path))?;
+        listing.transpose()?;
         write_error.map_or(Ok(()), Err).map_err(DiskError::at("write", &path))?;
         if record.size > known.size {
             written.note_file(&path);
@@ -212,12 +219,6 @@ impl<E: Env> RecoveringLog<E> {
         let latest = state.derived.epochs.latest().into_iter();
         let epochs = synced.epochs.map(|later| latest.chain(later.iter().copied()).collect());
         CheckedWalk::new(position, state.offsets.log_end..synced.end, epochs.unwrap_or_default())
-    }
-
-    /// Whether a segment file other than the one at `own` begins within `offsets`, after their first offset.
-    fn has_file_within(&self, offsets: std::ops::Range<i64>, own: i64) -> bool {
-        let files = log_files(self.volume.env.disk(), &self.folder()).unwrap_or_default();
-        files.iter().any(|(base, _)| *base > own.max(offsets.start) && *base < offsets.end)
     }
 
     /// Goes on to the segment that begins at the log end offset. Returns whether there is one.

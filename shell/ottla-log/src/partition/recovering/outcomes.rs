@@ -42,8 +42,14 @@ impl<E: Env> RecoveringLog<E> {
             ChangedFolder { reader: &reader, path: &self.folder(), gaps: &gaps, known: &known };
         let listed = self.state.lock().segments.list.to_vec();
         let (mut list, old) = folder.split_gap_fillers(&listed)?;
+        let found = match folder.find_holes(&list) {
+            // A replicated log keeps a missing segment in its list and marks it as damaged, if its checkpoint shows no gap. Only
+            // the replay has found this log's gap. An error here would take all logs of the directory offline.
+            Err(error) if error.source.kind() == std::io::ErrorKind::NotFound => None,
+            found => found?,
+        };
         // `None` means that a segment is damaged. The damage is reported when it is read.
-        let Some(found) = folder.find_holes(&list)? else { return Ok(()) };
+        let Some(found) = found else { return Ok(()) };
         let must_read = found.has_transactions || !known.returned.is_empty();
         for GapPart { before, offsets, endings, unmarked, is_crossed } in found.end() {
             self.report_unknown(&offsets, &unmarked);

@@ -22,6 +22,9 @@ use history::History;
 /// Number of seeds that share one history, each with different damage.
 const SEEDS_PER_HISTORY: u64 = 20;
 const QUICK_SEEDS: Range<u64> = 0..140;
+/// A segment ends with the batches of a later one; a replicated log lacks an old segment and its newest ones; a restored folder
+/// begins after a gap.
+const RARE_SEEDS: [u64; 6] = [3123, 6273, 6549, 6100, 6103, 11554];
 
 #[test]
 fn recovery_of_damaged_files_reuses_no_offset_and_hides_no_loss() {
@@ -31,11 +34,11 @@ fn recovery_of_damaged_files_reuses_no_offset_and_hides_no_loss() {
     });
     let mut history = None;
     let mut faults = Vec::new();
-    for seed in chosen.clone().unwrap_or(QUICK_SEEDS) {
-        if seed % SEEDS_PER_HISTORY == 0 {
-            history = None;
-        }
-        let history = history.get_or_insert_with(|| History::new(seed / SEEDS_PER_HISTORY));
+    let rare = if chosen.is_some() { &[][..] } else { &RARE_SEEDS };
+    for seed in chosen.clone().unwrap_or(QUICK_SEEDS).chain(rare.iter().copied()) {
+        let number = seed / SEEDS_PER_HISTORY;
+        history.take_if(|(known, _)| *known != number);
+        let (_, history) = history.get_or_insert_with(|| (number, History::new(number)));
         let mut trial =
             Trial { history, random: Random::new(seed), story: String::new(), faults: Vec::new() };
         trial.run();
@@ -152,10 +155,16 @@ impl Trial<'_> {
             let now = served(&log);
             let gaps = log.gaps();
             let aside = node.dirs.aside();
+            // A restored folder may begin after a gap. The node still reports that gap and awaits its records, but `gaps` is for
+            // followers, and leaves it out.
+            let start = log.offsets().local_log_start_offset.get();
+            let before_start =
+                log.missing().map_or(0..0, |missing| missing.start..missing.end.min(start));
             // An offset is accounted for if it is reported as missing, set aside, or served. A read error for damaged records
             // counts as served.
             let is_named = |offset: &i64| {
                 gaps.iter().any(|gap| gap.offsets.contains(offset))
+                    || before_start.contains(offset)
                     || aside.iter().any(|log| log.offsets.contains(offset))
                     || now.contains_key(offset)
             };
