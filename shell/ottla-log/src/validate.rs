@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 
 use crate::config::{LogConfig, TimestampKind};
 
-mod convert;
+pub(crate) mod convert;
 mod records;
 
 pub use ottla_format::origin::BatchOrigin;

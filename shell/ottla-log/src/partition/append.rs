@@ -14,10 +14,13 @@ use smallvec::SmallVec;
 use super::{LogState, MovedOffset, PartitionLog};
 use crate::config::LogConfig;
 use crate::fault::{AppendError, LogError};
+use crate::kafka_dir::METADATA_FOLDER;
 use crate::options::{AppendOptions, Appended, DirIndex, RecordsBuffer};
 use crate::producers::{BatchMemory, EndMarker, Producers, SequenceCheck, end_marker};
 use crate::segment::is_out_of_reach;
-use crate::validate::{BatchOrigin, BatchRules, Depth, OFFSET_MAX, Validated, assign, validate};
+use crate::validate::{
+    BatchOrigin, BatchRules, Depth, OFFSET_MAX, Validated, assign, convert, validate,
+};
 use crate::write::retained::RetainedRecords;
 use crate::write::tail::{BatchLocation, TailBytes};
 use crate::write::wal::{
@@ -95,6 +98,12 @@ impl<E: Env> PartitionLog<E> {
         Ok(appended)
     }
 
+    /// Whether an append would convert this batch to the topic's compression.
+    pub fn converts(&self, header: &BatchHeader) -> bool {
+        let target = self.state.lock().config.compression;
+        header.compression().is_ok_and(|codec| !convert::matches(target, codec))
+    }
+
     /// The buffer that the log keeps in memory instead of copying the records. `None` if it copies them.
     fn retained_buffer<'a>(
         &self,
@@ -156,8 +165,11 @@ impl<E: Env> PartitionLog<E> {
                 state.derived.producers.apply(header, None);
             }
         }
-        let urgency =
-            if options.origin == BatchOrigin::Client { Urgency::Client } else { Urgency::MayWait };
+        let urgency = match options.origin {
+            BatchOrigin::Client => Urgency::Client,
+            _ if METADATA_FOLDER.strip_suffix("-0") == Some(&self.id.topic) => Urgency::Metadata,
+            BatchOrigin::Replica | BatchOrigin::Coordinator => Urgency::MayWait,
+        };
         let checked = if options.origin.is_trusted() { &[][..] } else { &validated.batches };
         let retained = retained_buffer.map(|buffer| retain(buffer, validated, first, options));
         let memory = retained.as_ref().map(|kept| TailBytes::Retained(Arc::clone(&kept.records)));

@@ -31,6 +31,8 @@ pub struct ColdRead<E: Env> {
     partition: Arc<PartitionLog<E>>,
     from: i64,
     options: ReadOptions,
+    /// Batches of more bytes than this stay in their file.
+    memory_bytes: usize,
 }
 
 /// The checked batches of a [`ColdRead`].
@@ -52,7 +54,11 @@ pub(super) struct SegmentView {
 
 impl<E: Env> ColdRead<E> {
     pub(super) fn new(partition: Arc<PartitionLog<E>>, from: i64, options: ReadOptions) -> Self {
-        ColdRead { partition, from, options }
+        ColdRead { partition, from, options, memory_bytes: usize::MAX }
+    }
+
+    pub(super) fn within(self, memory_bytes: usize) -> Self {
+        ColdRead { memory_bytes, ..self }
     }
 
     /// Reads the batches from the disk, and blocks until the read is done.
@@ -60,7 +66,7 @@ impl<E: Env> ColdRead<E> {
     /// # Errors
     /// If a batch is damaged, the disk fails, or the offset was removed meanwhile.
     pub fn run(self) -> Result<Slices, ReadError> {
-        match self.read(usize::MAX)? {
+        match self.within(usize::MAX).read(usize::MAX)? {
             ColdRecords::Memory(slices) => Ok(slices),
             ColdRecords::File(_) => unreachable!("a buffer without a limit holds every read"),
         }
@@ -89,7 +95,9 @@ impl<E: Env> ColdRead<E> {
                 },
             };
             let offsets = from..upper.min(view.end);
-            let read = self.partition.read_segment(&view, offsets.clone(), limits).or_else(|_| {
+            let read =
+                self.partition.read_segment(&view, offsets.clone(), limits, self.memory_bytes);
+            let read = read.or_else(|_| {
                 Ok(self
                     .partition
                     .read_around_damage(&view, offsets, limits)?
@@ -189,6 +197,7 @@ impl<E: Env> PartitionLog<E> {
         view: &SegmentView,
         offsets: Range<i64>,
         limits: BatchRunLimits,
+        memory_bytes: usize,
     ) -> io::Result<Option<ColdRecords<E>>> {
         let file = self.open_file(view, SegmentFileKind::Log).map_err(|error| error.source)?;
         let from = offsets.start;
@@ -230,12 +239,12 @@ impl<E: Env> PartitionLog<E> {
             let len = (range.end - range.start) as usize;
             match bytes {
                 _ if len == 0 => ColdRecords::Memory(Slices::empty(from)),
-                Some(bytes) => ColdRecords::Memory(Slices {
+                Some(bytes) if len <= memory_bytes => ColdRecords::Memory(Slices {
                     chunks: smallvec![bytes],
                     bytes: len,
                     next_offset,
                 }),
-                None => {
+                _ => {
                     let range = FileRange::new(file, range.start, len);
                     ColdRecords::File(FileRun { range, next_offset })
                 }

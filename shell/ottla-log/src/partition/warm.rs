@@ -75,12 +75,37 @@ impl<E: Env> PartitionLog<E> {
         from: i64,
         options: &ReadOptions,
     ) -> Result<Sendable<E>, ReadError> {
-        let state = self.state.lock();
+        self.read_for_sending_within(from, options, usize::MAX)
+    }
+
+    /// Like [`PartitionLog::read_for_sending`], but takes at most `memory_bytes` from memory, or the one batch that `options` insist
+    /// on. More than that comes from a segment, or is left for the next read if no segment has it yet.
+    ///
+    /// # Errors
+    /// An offset outside the log, or a deleted partition.
+    pub fn read_for_sending_within(
+        self: &Arc<Self>,
+        from: i64,
+        options: &ReadOptions,
+        memory_bytes: usize,
+    ) -> Result<Sendable<E>, ReadError> {
+        let mut state = self.state.lock();
         if let Some(slices) = super::read_memory(&state, from, options, ChunkBounds::Any)? {
-            return Ok(Sendable::Hot(slices));
+            if slices.bytes <= memory_bytes {
+                return Ok(Sendable::Hot(slices));
+            }
+            // This keeps the next records in the page cache.
+            state.readers.note_segment_read(from..slices.next_offset, self.volume.env.now());
+            if from >= state.offsets.flushed_end {
+                let upper = slices.next_offset;
+                let min_one = options.min_one_batch;
+                let fewer = state.tail.read(from, upper, memory_bytes, min_one, ChunkBounds::Any);
+                return Ok(Sendable::Hot(fewer));
+            }
         }
         let options = ReadOptions { upper: options.upper.min(state.offsets.log_end), ..*options };
-        let cold = || Sendable::Cold(ColdRead::new(self.clone(), from, options));
+        let cold =
+            || Sendable::Cold(ColdRead::new(self.clone(), from, options).within(memory_bytes));
         let Some(view) = super::cold::view_in(&state, from) else { return Ok(cold()) };
         let path = self.log_path(view.record.base_offset);
         if view.record.is_swap {

@@ -258,8 +258,9 @@ impl<E: Env> Flusher<E> {
         if (is_old || is_awaited) && has_work {
             return DueWork::Flush;
         }
-        let is_checkpoint_due =
-            since_checkpoint > 0 && self.checkpoint_timer.is_due(now, || self.is_idle());
+        let is_checkpoint_due = since_checkpoint > 0
+            && self.checkpoint_timer.is_worth_writing(now, since_checkpoint)
+            && self.checkpoint_timer.is_due(now, || self.is_idle());
         if is_checkpoint_due { DueWork::FlushAndCheckpoint } else { DueWork::Nothing }
     }
 
@@ -373,6 +374,7 @@ impl<E: Env> Flusher<E> {
             header.wal_start_lsn = self.volume.wal.next_lsn();
         }
         let bytes = builder.finish(&header);
+        self.checkpoint_timer.note_size(bytes.len());
         self.volume.wal.check()?;
         // Also sync the partitions that were deleted during this pass. The checkpoint lists them, and a power cut may undo their
         // deletion.

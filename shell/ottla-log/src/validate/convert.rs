@@ -9,7 +9,7 @@ use super::{BatchRules, Rejection};
 use crate::config::{CompressionTarget, TimestampKind};
 
 /// Whether the topic stores batches in `codec` without a change.
-pub(super) fn matches(target: CompressionTarget, codec: Compression) -> bool {
+pub(crate) fn matches(target: CompressionTarget, codec: Compression) -> bool {
     match target {
         CompressionTarget::Producer => true,
         other => compression(other).0 == codec,

@@ -217,7 +217,7 @@ impl<E: Env> Wal<E> {
         if payload.len > self.admission.entry_bytes_max {
             return Err(StageError::TooLarge);
         }
-        if self.admission.is_full() && urgency != Urgency::MustGo {
+        if self.admission.is_full_for(urgency) {
             return Err(self.busy());
         }
         let length = (entry::HEAD_BYTES + payload.len) as u64;

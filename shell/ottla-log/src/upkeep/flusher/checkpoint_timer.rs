@@ -17,6 +17,10 @@ const PAUSE_FACTOR: u32 = 100;
 const EARLY_FACTOR: u32 = 10;
 /// Upper limit for the minimum pause, so that one stall of the disk does not delay the next checkpoint for long.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// A checkpoint of up to this size is written for a single record.
+const SMALL_CHECKPOINT_BYTES: u64 = 1 << 20;
+/// The rate at which an almost idle directory may write larger checkpoints, as long as the pause stays within [`PAUSE_MAX`].
+const IDLE_BYTES_PER_SECOND: u64 = 16 << 10;
 
 #[derive(Debug)]
 pub(super) struct CheckpointTimer {
@@ -25,6 +29,8 @@ pub(super) struct CheckpointTimer {
     /// The end of the last checkpoint.
     last: MonoTime,
     pause: Duration,
+    /// The size of the last checkpoint.
+    last_bytes: u64,
     /// The time of the last flush of a partition since the last checkpoint.
     flushed: Option<MonoTime>,
 }
@@ -36,6 +42,7 @@ impl CheckpointTimer {
             age_max: Duration::from_millis(options.checkpoint_age_ms),
             last: now,
             pause: Duration::ZERO,
+            last_bytes: 0,
             flushed: None,
         }
     }
@@ -50,6 +57,19 @@ impl CheckpointTimer {
         self.flushed = None;
     }
 
+    pub(super) fn note_size(&mut self, bytes: usize) {
+        self.last_bytes = bytes as u64;
+    }
+
+    /// Whether a timed checkpoint is worth its size, if the write-ahead log has grown by `new_bytes` since the last one.
+    ///
+    /// A checkpoint has the state of all producers, also of idle ones. If clients leak producers, each new record would otherwise
+    /// cost megabytes.
+    pub(super) fn is_worth_writing(&self, now: MonoTime, new_bytes: u64) -> bool {
+        let excess = self.last_bytes.saturating_sub(SMALL_CHECKPOINT_BYTES + new_bytes);
+        now.since(self.last) >= Duration::from_secs(excess / IDLE_BYTES_PER_SECOND).min(PAUSE_MAX)
+    }
+
     /// Whether enough time has passed for an early checkpoint that frees disk space.
     pub(super) fn allows_early_checkpoint(&self, now: MonoTime) -> bool {
         now.since(self.last) >= self.pause / EARLY_FACTOR
@@ -61,5 +81,22 @@ impl CheckpointTimer {
         let age = now.since(self.last);
         let has_rested = self.flushed.is_some_and(|at| now.since(at) >= self.idle_max);
         age >= self.pause && (age >= self.age_max || has_rested && is_idle())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_checkpoint_waits_for_as_many_new_bytes_or_for_the_longest_pause() {
+        let mut timer = CheckpointTimer::new(MonoTime(0), &DataDirOptions::new("/data"));
+        let after = |seconds| MonoTime(0) + Duration::from_secs(seconds);
+        timer.note_size(900_000);
+        assert!(timer.is_worth_writing(after(0), 100));
+        timer.note_size(60 << 20);
+        assert!(!timer.is_worth_writing(after(299), 100));
+        assert!(timer.is_worth_writing(after(300), 100));
+        assert!(timer.is_worth_writing(after(0), 60 << 20));
     }
 }

@@ -23,6 +23,8 @@ pub(super) struct Admission {
     /// Appends are refused as busy while the WAL files in use are larger than this. It is below their size limit, so that entries
     /// which are already staged still fit.
     busy_above_bytes: u64,
+    /// The size limit of the WAL files.
+    cap_bytes: u64,
     /// Largest payload of one entry. An entry that is larger than a file gets a file of its own.
     pub(super) entry_bytes_max: usize,
     /// The disk has room for appends of clients up to this position.
@@ -47,6 +49,7 @@ impl Admission {
         Admission {
             used_bytes: AtomicU64::new(0),
             busy_above_bytes: cap.saturating_sub(reserve).max(2 * file),
+            cap_bytes: cap,
             entry_bytes_max: usize::try_from(file.max(cap / 4)).unwrap_or(usize::MAX) - 8192,
             client_limit: AtomicU64::new(u64::MAX),
             ahead_bytes: (GROUPS_AHEAD * options.group_bytes) as u64,
@@ -61,9 +64,14 @@ impl Admission {
         self.used_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Whether the WAL files are so full that only entries which cannot be refused as busy are accepted.
-    pub(super) fn is_full(&self) -> bool {
-        self.used_bytes.load(Ordering::Relaxed) > self.busy_above_bytes
+    /// Whether the WAL files are so full that such an entry is refused as busy.
+    pub(super) fn is_full_for(&self, urgency: Urgency) -> bool {
+        let limit = match urgency {
+            Urgency::Client | Urgency::MayWait => self.busy_above_bytes,
+            Urgency::Metadata => self.cap_bytes.max(self.busy_above_bytes),
+            Urgency::MustGo => return false,
+        };
+        self.used_bytes.load(Ordering::Relaxed) > limit
     }
 
     /// Wakes the first append that waits for the disk to catch up.

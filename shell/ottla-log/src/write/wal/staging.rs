@@ -98,6 +98,9 @@ pub(crate) enum Urgency {
     /// An entry of a client. It may be refused as busy, and if memory is short, small entries are preferred over large ones.
     Client,
     MayWait,
+    /// An entry of the metadata log. It has a reserve beyond the limits, so that the quorum does not wait while the records of
+    /// clients fill the write-ahead log.
+    Metadata,
     /// It is staged even if the budget is used up. For small and rare entries.
     MustGo,
 }
@@ -148,6 +151,8 @@ pub(crate) struct Staging {
     retired: VecDeque<Retired>,
     free: Vec<BufferWriter>,
     live_bytes: usize,
+    /// The current buffer exceeds the budget for the sake of the metadata log, so other logs must not fill it.
+    is_in_reserve: bool,
     open: Option<OpenRun>,
     queue: VecDeque<StagedRun>,
     next_run: u64,
@@ -168,6 +173,7 @@ impl Staging {
             retired: VecDeque::new(),
             free: Vec::new(),
             live_bytes: 0,
+            is_in_reserve: false,
             open: None,
             queue: VecDeque::new(),
             next_run: 1,
@@ -203,6 +209,12 @@ impl Staging {
         let EntryPayload { len, fill, checked, retained } = payload;
         let total = HEAD_BYTES + len;
         let copied = if retained.is_some() { 0 } else { total };
+        if self.is_in_reserve && self.live_bytes <= self.limits.budget_bytes {
+            self.is_in_reserve = false;
+        }
+        if self.is_in_reserve && matches!(urgency, Urgency::Client | Urgency::MayWait) {
+            return Err(NoRoom);
+        }
         if !self.fits_open_run(total, copied) {
             self.close_run(durable_lsn);
             self.make_room(HEADER_BYTES + copied, urgency)?;
@@ -360,7 +372,9 @@ impl Staging {
     fn exceeds_budget(&self, size: usize, total: usize, urgency: Urgency) -> bool {
         // Large entries of clients leave one buffer free for small entries, which must not wait for them.
         let kept = if urgency.yields(total) { self.limits.buffer_bytes } else { 0 };
-        self.live_bytes + size + kept > self.limits.budget_bytes && urgency != Urgency::MustGo
+        let reserve = if urgency == Urgency::Metadata { self.limits.buffer_bytes } else { 0 };
+        self.live_bytes + size + kept > self.limits.budget_bytes + reserve
+            && urgency != Urgency::MustGo
     }
 
     /// Begins a run in the current buffer, which must have room for its header.
@@ -440,6 +454,8 @@ impl Staging {
             writer
         });
         self.live_bytes += writer.published() + writer.remaining();
+        self.is_in_reserve =
+            urgency == Urgency::Metadata && self.live_bytes > self.limits.budget_bytes;
         self.current = Some(writer);
         self.current_number += 1;
         Ok(())

@@ -1,14 +1,18 @@
 //! Tests the encoding of WAL groups and entries: exact bytes, round trips, and damaged input. Also tests the admission of appends.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::Uuid;
+use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use proptest::prelude::*;
 
 use super::checksum::Checksum;
 use super::group::{GroupHeader, HEADER_BYTES, WalEpochId};
 use super::{EntryHead, EntryKind, EpochFile, StageError, Wal, WalEntry, entries, groups};
 use crate::options::DataDirOptions;
+use crate::{AppendOptions, BatchOrigin, LogConfig, PartitionLog, TopicIdPartition};
 
 const EPOCH_ID: WalEpochId = WalEpochId { directory: Uuid([5; 16]), epoch: 9 };
 
@@ -85,6 +89,29 @@ fn a_log_without_room_that_has_ended_is_not_busy() {
         end(&wal);
         assert!(matches!(wal.admit(100), Err(StageError::Failed(_))));
     }
+}
+
+#[test]
+fn the_metadata_log_has_room_when_all_other_logs_are_refused() {
+    let sim = Sim::new(1);
+    let options = DataDirOptions::new("/data").with_buffers(4 << 20);
+    let (dir, _) = crate::DataDir::open(sim.node("n"), options).unwrap();
+    let [other, metadata] = [("t", 7), ("__cluster_metadata", 8)].map(|(topic, id)| {
+        let id = TopicIdPartition { topic: topic.into(), topic_id: Uuid([id; 16]), partition: 0 };
+        dir.create_partition(&id, LogConfig::default()).unwrap()
+    });
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    builder.push(5, None, Some(&[0; 3000]), &[]);
+    let batch = builder.build();
+    let options = AppendOptions { origin: BatchOrigin::Coordinator, ..AppendOptions::client(0, 5) };
+    // No task runs, so nothing is flushed.
+    let fill = |log: &Arc<PartitionLog<SimEnv>>| {
+        (0..10_000).position(|_| log.append(batch.clone(), &options).is_err()).unwrap()
+    };
+    assert!(fill(&other) > 1000);
+    metadata.append(batch.clone(), &options).unwrap();
+    assert_eq!(fill(&other), 0, "the reserve is only for the metadata log");
+    assert!((10..1000).contains(&fill(&metadata)), "the reserve has a limit");
 }
 
 fn entry(head: &EntryHead, payload: &[u8]) -> Vec<u8> {
