@@ -128,20 +128,24 @@ impl<E: Env> Broker<E> {
         let beginning = founding::begin(&env, &cell, &controller_sockets(&listeners)).await;
         let Beginning { cluster_id, founds_quorum } = beginning.map_err(StartError::Format)?;
         let limits = resource_limits(&env, &config);
-        tasks.drivers.push(env.spawn_lasting("disk", watch_calls(env.clone(), config.clone())));
+        tasks.drivers.push(
+            env.control_plane().spawn_lasting("disk", watch_calls(env.clone(), config.clone())),
+        );
         let options = data_dir_options(env.disk(), &config, cluster_id.as_deref(), &limits);
         let data_dirs = open_data_dirs(&env, options, config.is_data_dir_apart, &mut tasks).await?;
         let bound: Vec<(String, SocketAddr)> =
             listeners.iter().map(|bound| (bound.name.clone(), bound.address)).collect();
         let gate = Gate::new(GateLimits::of(&config), limits.connections);
         let budget = Budget::new(limits.requests);
-        let created = create_parts(env.clone(), cell, data_dirs, &bound, founds_quorum).await;
+        let created =
+            create_parts(env.clone(), cell, data_dirs, &bound, founds_quorum, &limits).await;
         let (node, mut tasks) = tasks.or_abandon(created).await?;
         let phase = PhaseSender::new(NodePhase::Serving);
         let controller_phase = PhaseSender::new(NodePhase::Serving);
-        let listening = ListenerContext::new(&node, gate, budget, &phase);
+        let listening = ListenerContext::new(env.clone(), &node, gate, budget, &phase);
         // The controller listeners have limits of their own, so that many clients cannot lock the quorum out.
         let controller_listening = ListenerContext::new(
+            env.control_plane(),
             &node,
             Gate::new(controller_limits(), limits.controller_connections),
             Budget::new(CONTROLLER_REQUESTS.min(limits.requests)),
@@ -365,7 +369,8 @@ fn open_keyring<E: Env>(env: &E, config: &BrokerConfig) -> Result<Arc<Keyring>, 
 async fn bind<E: Env>(env: &E, config: &BrokerConfig) -> Result<Vec<BoundListener<E>>, StartError> {
     let mut listeners = Vec::new();
     for listener in config.served_listeners() {
-        let bound = bound::bind(env, listener, &config.listeners).await;
+        let env = if listener.is_controller { env.control_plane() } else { env.clone() };
+        let bound = bound::bind(&env, listener, &config.listeners).await;
         listeners.push(bound.map_err(|source| StartError::Listen {
             listener: listener.name.clone(),
             address: format!("{}:{}", listener.host, listener.port),
@@ -401,7 +406,7 @@ async fn open_data_dirs<E: Env>(
     let data_dirs = opened.map_err(stopped)?.map_err(StartError::DataDir)?;
     tasks.data_dirs = Some(data_dirs.clone());
     let watch = watch_directories(env.clone(), data_dirs.clone());
-    tasks.drivers.push(env.spawn_lasting("directories", watch));
+    tasks.drivers.push(env.control_plane().spawn_lasting("directories", watch));
     Ok(data_dirs)
 }
 
@@ -470,15 +475,17 @@ fn data_dir_options(
         .collect()
 }
 
-/// Applies changed limits until the node drains.
+/// Applies changed limits, and logs when memory delays clients, until the node drains.
 async fn apply_limits<E: Env>(listening: Arc<ListenerContext<E>>) {
     let mut changes = listening.node.config.watch();
     let mut phase = listening.phase.clone();
+    let mut warnings = std::pin::pin!(listening.budget.warn_of_delays(&listening.node.env));
     loop {
         tokio::select! {
             biased;
             () = crate::phase::reached(&mut phase, NodePhase::Draining) => return,
             changed = changes.changed() => if changed.is_err() { return },
+            () = &mut warnings => return,
         }
         let config = listening.node.config.get();
         listening.gate.set_limits(GateLimits::of(&config));

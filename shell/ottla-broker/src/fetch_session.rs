@@ -199,6 +199,9 @@ impl FetchSession {
             return;
         }
         places.sort_unstable();
+        places.dedup();
+        // The same partition stays the first to be read.
+        self.start -= places.partition_point(|place| *place < self.start);
         let mut next = 0;
         self.partitions.retain(|key, cached| {
             let stays = places.binary_search(&next).is_err();

@@ -82,6 +82,8 @@ mod log;
 
 mod resource_limits;
 
+mod memory_account;
+
 pub mod activity;
 
 mod meters;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use ottla_env::Env;
+use ottla_env::{Env, WarningPause};
 use ottla_metadata::authorizer::Authorizer;
 use ottla_protocol::findings::NodeFinding;
 use ottla_quorum::RaftDriver;
@@ -25,6 +25,7 @@ use crate::drivers::queues::QueueDriver;
 use crate::fetch_session::FetchSessions;
 use crate::log::DataDirs;
 use crate::loggers::Loggers;
+use crate::memory_account::MemoryAccount;
 use crate::meters::NodeMeters;
 use crate::new_producers::NewProducers;
 use crate::record_times::RecordTimes;
@@ -42,6 +43,11 @@ pub(crate) struct Node<E: Env> {
     pub(crate) data_dirs: DataDirs<E>,
     pub(crate) partitions: Arc<PartitionRegistry<E>>,
     pub(crate) sessions: Arc<FetchSessions>,
+    /// The state of large fetches that may wait for records.
+    pub(crate) fetch_memory: Arc<MemoryAccount>,
+    pub(crate) fetch_memory_warning: WarningPause,
+    /// Responses that are being built, or that their sockets have not taken yet.
+    pub(crate) response_memory: Arc<MemoryAccount>,
     pub(crate) meters: Arc<NodeMeters>,
     /// Empty if the program that runs this node does not let clients change its log levels.
     pub(crate) loggers: OnceLock<Box<dyn Loggers>>,

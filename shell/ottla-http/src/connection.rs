@@ -9,25 +9,29 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ottla_broker::callers::Credentials;
 use ottla_env::os::{OsEnv, OsSleep, OsStream};
-use ottla_env::{Env, Stream as _};
+use ottla_env::{Env, FULL_TURN, Stream as _};
 use ottla_tls::{ServerTls, handshake_failure};
 use tokio::io::{
     AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf,
 };
+use tokio::sync::Notify;
 
 use crate::dispatch::HttpDispatcher;
+use crate::monitoring::is_health_check;
 use crate::peer::HttpPeer;
 use crate::slots::ConnectionSlot;
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The time for which an idle connection waits for its next request. It is longer than that of most proxies, so that they close
 /// first.
-const IDLE_MAX: Duration = Duration::from_secs(75);
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(75);
 /// Time limit for a client to read more of a response. The limit for a metrics page is shorter, because a thread waits for it.
 const STALL_MAX: Duration = Duration::from_secs(60);
 const PAGE_STALL_MAX: Duration = Duration::from_secs(5);
@@ -55,7 +59,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for S {}
 
 type SecuredStream<'a> = (Box<dyn PeerStream + 'a>, Option<String>);
 
-pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, accepted: AcceptedPeer) {
+/// Before a request that is no health check, the connection notifies `other_route` and yields.
+pub(crate) async fn serve(
+    dispatcher: Arc<HttpDispatcher>,
+    accepted: AcceptedPeer,
+    other_route: Option<Arc<Notify>>,
+) {
     let AcceptedPeer { mut stream, address, is_private, tls, place } = accepted;
     let (env, Ok(local)) = (&dispatcher.env, stream.local_addr()) else { return };
     let secured: Option<SecuredStream<'_>> = match &tls {
@@ -84,7 +93,7 @@ pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, accepted: AcceptedPee
     tokio::select! {
         biased;
         () = peer.place.evicted() => return,
-        () = exchange(&dispatcher, &peer, secured) => {}
+        () = exchange(&dispatcher, &peer, secured, other_route.as_deref()) => {}
     }
     // Closing a socket with unread bytes resets it, and the client could lose the last response.
     let linger = async {
@@ -114,6 +123,7 @@ async fn handshake<'a>(
         let _gone = stream.write_all(NEEDS_TLS).await;
         return None;
     }
+    dispatcher.env.begin_turn(FULL_TURN).await;
     let reason = match tls.accept(first, stream).await {
         Ok(accepted) => match tls.user(&accepted) {
             Ok(user) => return Some((Box::new(accepted.into_stream()), user)),
@@ -131,12 +141,21 @@ async fn exchange(
     dispatcher: &Arc<HttpDispatcher>,
     peer: &Arc<HttpPeer>,
     stream: Option<Box<dyn PeerStream + '_>>,
+    other_route: Option<&Notify>,
 ) {
     let Some(stream) = stream else { return };
-    let service = service_fn(|request| {
+    let service = service_fn(|request: Request<Incoming>| {
         let dispatcher = Arc::clone(dispatcher);
         let peer = Arc::clone(peer);
-        async move { Ok::<_, Infallible>(dispatcher.answer(peer, request).await) }
+        async move {
+            if let Some(other_route) = other_route
+                && !is_health_check(request.method().as_str(), request.uri().path())
+            {
+                other_route.notify_one();
+                tokio::task::yield_now().await;
+            }
+            Ok::<_, Infallible>(dispatcher.answer(peer, request).await)
+        }
     });
     let stream = BufReader::with_capacity(1, stream);
     let stream = WriteTimeoutStream { stream, env: &dispatcher.env, peer, stalled: None };

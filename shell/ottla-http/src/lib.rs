@@ -60,6 +60,8 @@ mod tls;
 
 mod connection;
 
+mod planes;
+
 mod server;
 
 mod probe;

@@ -14,8 +14,7 @@ use ottla_env::os::{OsEnv, OsListener};
 use ottla_env::{Env, Listener, Task};
 
 use crate::admission::AdmissionRules;
-use crate::base_url;
-use crate::connection::{self, AcceptedPeer};
+use crate::connection::AcceptedPeer;
 use crate::dispatch::HttpDispatcher;
 use crate::memory::HttpMemory;
 use crate::prefix::PathPrefixes;
@@ -26,6 +25,7 @@ use crate::slots::PendingConnections;
 use crate::started::StartedNode;
 use crate::table::RouteTable;
 use crate::tls::HttpsKeys;
+use crate::{base_url, planes};
 
 const KEY: &str = "ottla.http.listen";
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
@@ -76,7 +76,7 @@ impl HttpServer {
         own_memory: Option<Arc<HttpMemory>>,
     ) -> Result<Option<Self>, String> {
         let wanted = http_addresses(&config.ottla.http_listen).unwrap_or_default();
-        let listeners = match bind_all(env, config, &wanted).await {
+        let listeners = match bind_all(&env.control_plane(), config, &wanted).await {
             Ok(listeners) if listeners.is_empty() => return Ok(None),
             Ok(listeners) => listeners,
             Err(fault) if config.layers.is_set(KEY) => {
@@ -132,7 +132,7 @@ impl HttpServer {
             let keys = keys.clone().filter(|_| one.has_tls);
             let accepting =
                 accept(Arc::clone(&dispatcher), (address, listener), keys, Arc::clone(&pending));
-            tasks.push(env.spawn_lasting("http", accepting));
+            tasks.push(env.control_plane().spawn_lasting("http", accepting));
         }
         warn_of_open_metrics(config);
         Ok(Some(Self { dispatcher, tasks, console_url }))
@@ -234,7 +234,7 @@ async fn accept(
     keys: Option<Arc<HttpsKeys>>,
     pending: Arc<PendingConnections>,
 ) {
-    let env = &dispatcher.env;
+    let env = dispatcher.env.control_plane();
     let is_private = bound.ip().to_canonical().is_loopback();
     loop {
         match listener.accept().await {
@@ -243,10 +243,9 @@ async fn accept(
                 dispatcher.own_memory.iter().for_each(|memory| place.promote_standalone(memory));
                 let tls = keys.as_deref().map(HttpsKeys::get);
                 let accepted = AcceptedPeer { stream, address, is_private, tls, place };
-                drop(env.spawn(
-                    "http connection",
-                    connection::serve(Arc::clone(&dispatcher), accepted),
-                ));
+                drop(
+                    env.spawn("http connection", planes::serve(Arc::clone(&dispatcher), accepted)),
+                );
                 // Yield, so that the new connection can read its request and an evicted one can close its socket before the next
                 // accept.
                 tokio::task::yield_now().await;

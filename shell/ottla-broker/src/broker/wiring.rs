@@ -28,8 +28,10 @@ use crate::drivers::quorum_host::HostingNode;
 use crate::drivers::replica_host::ClusterAccess;
 use crate::fetch_session::FetchSessions;
 use crate::log::DataDirs;
+use crate::memory_account::MemoryAccount;
 use crate::node::{Node, NodeSecurity};
 use crate::rejected_batches::RejectedBatches;
+use crate::resource_limits::ResourceLimits;
 use crate::security::audit::AuditLog;
 use crate::security::quotas::QuotaLedger;
 
@@ -40,24 +42,28 @@ pub(super) async fn create_parts<E: Env>(
     data_dirs: DataDirs<E>,
     bound: &[(String, SocketAddr)],
     founds_quorum: bool,
+    limits: &ResourceLimits,
 ) -> Result<Arc<Node<E>>, StartError> {
     let slots = config.get().listener.max_incremental_fetch_session_cache_slots;
     let sessions = FetchSessions::new(usize::try_from(slots).unwrap_or(0));
     let identity = NodeIdentity::new(&env, data_dirs.main());
     let handles = NodeHandles { env, identity, config, data_dirs, meters: Arc::default() };
     let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
+    let control = handles.on_control_plane();
     let node_wide = ReplicaContext::new(env.clone(), identity.node_id, config.shared());
     let partitions = PartitionRegistry::new(data_dirs.clone(), node_wide);
-    let host = Arc::new(HostingNode::new(&handles));
+    let host = Arc::new(HostingNode::new(&control));
     let main = data_dirs.main().clone();
-    let raft = RaftDriver::open(env.clone(), &config.get(), main, host, bound, founds_quorum).await;
+    let raft =
+        RaftDriver::open(control.env.clone(), &config.get(), main, host, bound, founds_quorum)
+            .await;
     let raft = raft.map_err(|error| StartError::Raft(error.advised(env.disk())))?;
     let replica_handles = handles.for_replicas();
     let replica = ReplicaDriver::new(&replica_handles, Arc::clone(&partitions));
-    let metadata = MetadataDriver::new(&handles, Arc::clone(&raft), Arc::clone(&replica));
-    let controller = ControllerDriver::new(&handles, Arc::clone(&raft), Arc::clone(&metadata));
+    let metadata = MetadataDriver::new(&control, Arc::clone(&raft), Arc::clone(&replica));
+    let controller = ControllerDriver::new(&control, Arc::clone(&raft), Arc::clone(&metadata));
     let channel = ControllerChannel::new(
-        &handles,
+        &control,
         Arc::clone(&raft),
         Arc::clone(&metadata),
         Arc::clone(&controller),
@@ -71,7 +77,7 @@ pub(super) async fn create_parts<E: Env>(
         Arc::clone(&cluster),
     );
     let lifecycle = LifecycleDriver::new(
-        &handles,
+        &control,
         bound,
         Arc::clone(&metadata),
         Arc::clone(&channel),
@@ -89,6 +95,9 @@ pub(super) async fn create_parts<E: Env>(
         data_dirs,
         partitions,
         sessions,
+        fetch_memory: MemoryAccount::new(limits.requests),
+        fetch_memory_warning: Default::default(),
+        response_memory: MemoryAccount::new(limits.requests),
         meters,
         loggers: Default::default(),
         apply_status: Arc::default(),
@@ -153,13 +162,18 @@ pub(super) fn start_coordinators<E: Env>(node: &Node<E>) -> Vec<Task> {
 /// Creates the driver that asks the controller to change ISRs.
 pub(super) fn isr_driver<E: Env>(node: &Node<E>) -> Arc<IsrDriver<E>> {
     let cluster = Arc::clone(&node.cluster);
-    IsrDriver::new(node.env.clone(), Arc::clone(&node.partitions), node.config.shared(), cluster)
+    IsrDriver::new(
+        node.env.control_plane(),
+        Arc::clone(&node.partitions),
+        node.config.shared(),
+        cluster,
+    )
 }
 
 /// Creates the part that keeps the records of acks=1 across a shutdown.
 pub(super) fn replica_shutdown<E: Env>(node: &Node<E>) -> ReplicaShutdown<E> {
     let registry = Arc::clone(&node.partitions);
-    ReplicaShutdown { env: node.env.clone(), registry, cluster: Arc::clone(&node.cluster) }
+    ReplicaShutdown { env: node.env.control_plane(), registry, cluster: Arc::clone(&node.cluster) }
 }
 
 /// Creates the driver that reports the replicas' data directories to the controller.
@@ -167,5 +181,5 @@ pub(super) fn directory_driver<E: Env>(node: &Node<E>) -> Arc<DirectoryDriver<E>
     let node_wide = Arc::clone(node.partitions.node_wide());
     let metadata = Arc::clone(&node.metadata);
     let channel = Arc::clone(&node.channel);
-    DirectoryDriver::new(node.env.clone(), node_wide, metadata, channel)
+    DirectoryDriver::new(node.env.control_plane(), node_wide, metadata, channel)
 }

@@ -86,9 +86,9 @@ pub(crate) struct ControllerDriver<E: Env> {
     config: ConfigCell,
     meters: Arc<NodeMeters>,
     node: NodeIdentity,
-    commands: mpsc::Sender<Submission>,
-    /// The receiving end of `commands`. `None` once the controller's task has started.
-    queue: Mutex<Option<mpsc::Receiver<Submission>>>,
+    commands: CommandQueues<mpsc::Sender<Submission>>,
+    /// The receiving ends of `commands`. `None` once the controller's task has started.
+    queue: Mutex<Option<CommandQueues<mpsc::Receiver<Submission>>>>,
     /// The epoch in which this node is the active controller.
     active: watch::Sender<Option<i32>>,
     /// Brokers whose heartbeats arrive on a connection that is still open, each with its broker epoch.
@@ -97,6 +97,14 @@ pub(crate) struct ControllerDriver<E: Env> {
     pub(super) balance_report: Mutex<BalanceReport>,
     /// `None` before the balancer's first round.
     pub(super) balance_history: Mutex<Option<Arc<BalanceHistory>>>,
+}
+
+/// The controller's two queues. If heartbeats waited behind the commands of clients, a burst of new topics could outlast the
+/// brokers' sessions.
+struct CommandQueues<Q> {
+    /// The commands that say which brokers and replicas are alive. They go first, even before the timers that end sessions.
+    membership: Q,
+    others: Q,
 }
 
 /// A queued command for the controller's state machine.
@@ -121,7 +129,10 @@ impl<E: Env> ControllerDriver<E> {
         metadata: Arc<MetadataDriver<E>>,
     ) -> Arc<Self> {
         let NodeHandles { env, identity: node, config, meters, .. } = handles.clone();
-        let (commands, queue) = mpsc::channel(COMMANDS_MAX);
+        let (membership, membership_queue) = mpsc::channel(COMMANDS_MAX);
+        let (others, others_queue) = mpsc::channel(COMMANDS_MAX);
+        let commands = CommandQueues { membership, others };
+        let queue = CommandQueues { membership: membership_queue, others: others_queue };
         let queue = Mutex::new(Some(queue));
         let active = watch::Sender::new(None);
         let connected = Mutex::default();
@@ -145,7 +156,7 @@ impl<E: Env> ControllerDriver<E> {
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task> {
         let queue = self.queue.lock().take();
         let tasks = queue.map(|queue| {
-            self.env.spawn_lasting("controller", leadership::run(Arc::clone(self), queue))
+            self.env.spawn_lasting_dedicated("controller", leadership::run(Arc::clone(self), queue))
         });
         tasks.into_iter().chain(self.start_token_sweep()).collect()
     }
@@ -192,8 +203,15 @@ impl<E: Env> ControllerDriver<E> {
         seen_everywhere: bool,
     ) -> Result<ControllerReply, ErrorCode> {
         let (answer, decided) = oneshot::channel();
+        let queue = match command {
+            ControllerCommand::RegisterBroker { .. }
+            | ControllerCommand::BrokerHeartbeat(_)
+            | ControllerCommand::BrokerLost { .. }
+            | ControllerCommand::AlterPartition { .. } => &self.commands.membership,
+            _ => &self.commands.others,
+        };
         let submission = Submission { queued_at: self.meters.now(), command, answer };
-        self.commands.send(submission).await.map_err(|_| ErrorCode::NotController)?;
+        queue.send(submission).await.map_err(|_| ErrorCode::NotController)?;
         let decided = decided.await.map_err(|_| ErrorCode::NotController)??;
         if decided.is_change && planted(Plant::MetadataAnsweredEarly) {
             return Ok(decided.reply);

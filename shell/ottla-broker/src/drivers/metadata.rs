@@ -86,7 +86,7 @@ impl<E: Env> MetadataDriver<E> {
 
     /// Starts the task that reads committed records.
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task> {
-        vec![self.env.spawn_lasting("metadata", Arc::clone(self).follow())]
+        vec![self.env.spawn_lasting_dedicated("metadata", Arc::clone(self).follow())]
     }
 
     /// The latest published image.

@@ -63,3 +63,10 @@ pub(crate) struct NodeHandles<E: Env> {
     pub(crate) data_dirs: DataDirs<E>,
     pub(crate) meters: Arc<NodeMeters>,
 }
+
+impl<E: Env> NodeHandles<E> {
+    /// The handles for a driver that keeps this node in its cluster, and so must never wait for clients (ADR 67).
+    pub(crate) fn on_control_plane(&self) -> NodeHandles<E> {
+        NodeHandles { env: self.env.control_plane(), ..self.clone() }
+    }
+}

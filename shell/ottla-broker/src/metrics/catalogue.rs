@@ -119,6 +119,10 @@ catalogue! {
             "kafka_server_replicamanager_isrexpands_total" | "kafka_server_replicamanager_isrexpandspersec";
         /// Time for which this broker has slowed producers, so that a follower could catch up after a stall.
         CATCH_UP_DELAY: Counter[] = "ottla_catch_up_delay_seconds_total";
+        /// Records that replicas have truncated, because a new leader does not have them.
+        TRUNCATED: Counter[] = "ottla_truncated_records_total";
+        /// Those of them that were committed, or that this process has acknowledged with acks=1. Their producers do not send them again.
+        TRUNCATED_ACKNOWLEDGED: Counter[] = "ottla_truncated_acknowledged_records_total";
         /// Bytes of records from leaders.
         REPLICATED_IN: Counter[] = "kafka_server_brokertopicmetrics_replicationbytesin_total"
             | "kafka_server_brokertopicmetrics_replicationbytesinpersec";
@@ -333,7 +337,7 @@ catalogue! {
         DISK_REFUSES: Gauge[dir] = "ottla_disk_rejects_records";
         /// Age of the oldest disk call in progress.
         DISK_CALL: Gauge[] = "ottla_disk_longest_call_seconds";
-        /// Memory taken for requests, write_buffers and client_metrics. The resident heap beyond that is other.
+        /// Memory taken for requests, waiting_fetches, responses, write_buffers and client_metrics. The resident heap beyond that is other.
         MEMORY: Gauge[purpose] = "ottla_memory_bytes";
         /// Limit for the memory of requests that are being received.
         REQUEST_MEMORY_MAX: Gauge[] = "ottla_request_memory_limit_bytes";

@@ -90,8 +90,11 @@ fn write_replication<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let Monitor { node, recent, .. } = monitor;
     page.single(m::ISR_SHRINKS, node.meters.isr_shrinks.get());
     page.single(m::ISR_EXPANDS, node.meters.isr_expands.get());
-    let catch_up_delay_ms = node.partitions.node_wide().catch_up_delay_ms.get();
+    let node_wide = node.partitions.node_wide();
+    let catch_up_delay_ms = node_wide.catch_up_delay_ms.get();
     page.single(m::CATCH_UP_DELAY, catch_up_delay_ms as f64 / 1000.0);
+    page.single(m::TRUNCATED, node_wide.truncated_records.get());
+    page.single(m::TRUNCATED_ACKNOWLEDGED, node_wide.truncated_acknowledged_records.get());
     page.single(m::REPLICATED_IN, node.meters.replication.bytes_in.get());
     page.single(m::REPLICATED_OUT, node.meters.replicated_out.get());
     let fetchers = node.meters.replication.fetchers();

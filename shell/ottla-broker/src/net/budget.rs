@@ -3,11 +3,22 @@
 //! All connections together stay within the limit, with one exception: a single connection at a time may exceed it to
 //! complete its request (the overdraft). Otherwise partly received requests could use up the budget, and none of them
 //! would ever be complete.
+//!
+//! Large requests leave a part of the budget to small ones, so that a modest client does not wait behind a bulk load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
+use ottla_env::Env;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+/// A larger reservation leaves the limit divided by [`SMALL_PARTS`] free.
+const SMALL_BYTES_MAX: usize = 128 << 10;
+const SMALL_PARTS: usize = 8;
+/// The log has a warning if connections still wait this long after one began to, and then none for [`WARNING_PAUSE`].
+const WARNING_DELAY: Duration = Duration::from_millis(200);
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// Limit of the memory that all connections together may occupy.
 pub(crate) struct Budget {
@@ -16,6 +27,7 @@ pub(crate) struct Budget {
     /// Number of connections that wait for memory.
     waiting: AtomicUsize,
     freed: Notify,
+    wait_began: Notify,
     overdraft: Arc<Semaphore>,
 }
 
@@ -26,6 +38,7 @@ impl Budget {
             used: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             freed: Notify::new(),
+            wait_began: Notify::new(),
             overdraft: Arc::new(Semaphore::new(1)),
         })
     }
@@ -55,10 +68,36 @@ impl Budget {
         self.waiting.load(Ordering::SeqCst) > 0
     }
 
-    fn try_take(&self, bytes: usize) -> bool {
+    /// Whether connections must take no more memory than their requests need.
+    pub(crate) fn is_half_used(&self) -> bool {
+        self.used() > self.limit / 2
+    }
+
+    /// Logs when the budget delays clients. Never completes.
+    pub(crate) async fn warn_of_delays(&self, env: &impl Env) {
+        loop {
+            while !self.is_short() {
+                self.wait_began.notified().await;
+            }
+            env.sleep(WARNING_DELAY).await;
+            if let (limit_bytes, connections @ 1..) = self.pressure() {
+                tracing::warn!(
+                    connections,
+                    limit_bytes,
+                    "clients wait, because the memory for requests is used up; raise ottla.memory.budget, unless \
+                     `ottla cluster why-slow` shows that the disk or the processor cannot keep up"
+                );
+                env.sleep(WARNING_PAUSE).await;
+            }
+        }
+    }
+
+    /// Takes `bytes` more for a reservation that has `held_bytes`.
+    fn try_take(&self, bytes: usize, held_bytes: usize) -> bool {
+        let kept = if held_bytes + bytes > SMALL_BYTES_MAX { self.limit / SMALL_PARTS } else { 0 };
         self.used
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
-                used.checked_add(bytes).filter(|sum| *sum <= self.limit)
+                used.checked_add(bytes).filter(|sum| *sum <= self.limit - kept)
             })
             .is_ok()
     }
@@ -75,7 +114,7 @@ impl Reservation {
     /// Grows the reservation to a total of `bytes`. Waits until the budget has them. Cancel-safe.
     pub(crate) async fn grow_to(&mut self, bytes: usize) {
         let Some(more) = bytes.checked_sub(self.bytes).filter(|more| *more > 0) else { return };
-        if self.overdraft.is_none() && !self.budget.try_take(more) {
+        if self.overdraft.is_none() && !self.budget.try_take(more, self.bytes) {
             self.wait_for(more).await;
         } else if self.overdraft.is_some() {
             self.budget.used.fetch_add(more, Ordering::Relaxed);
@@ -85,12 +124,20 @@ impl Reservation {
 
     /// Returns all bytes to the budget.
     pub(crate) fn release(&mut self) {
-        if self.bytes == 0 && self.overdraft.is_none() {
+        self.shrink_to(0);
+    }
+
+    /// Returns all but `bytes` to the budget, and the overdraft unless they need it.
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
+        let freed = self.bytes.saturating_sub(bytes);
+        if freed == 0 && self.overdraft.is_none() {
             return;
         }
-        self.budget.used.fetch_sub(self.bytes, Ordering::SeqCst);
-        self.bytes = 0;
-        self.overdraft = None;
+        let used = self.budget.used.fetch_sub(freed, Ordering::SeqCst) - freed;
+        self.bytes -= freed;
+        if self.bytes == 0 || used <= self.budget.limit {
+            self.overdraft = None;
+        }
         if self.budget.is_short() {
             self.budget.freed.notify_waiters();
         }
@@ -114,11 +161,12 @@ impl Reservation {
     async fn wait_for(&mut self, more: usize) {
         let budget = Arc::clone(&self.budget);
         let _waiting = CountedWaiter::enter(&budget.waiting);
+        budget.wait_began.notify_one();
         loop {
             let mut freed = std::pin::pin!(budget.freed.notified());
             // Enabled before the attempt: otherwise a release in between would be missed.
             freed.as_mut().enable();
-            if budget.try_take(more) {
+            if budget.try_take(more, self.bytes) {
                 return;
             }
             tokio::select! {

@@ -12,19 +12,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_env::{Env, MonoTime};
+use ottla_env::{Env, LONG_TURN, MonoTime};
 use ottla_protocol::ApiKey;
 use tokio::sync::Notify;
 
+use super::budget::Reservation;
 use super::intake::{FrameError, RequestFrame};
 use super::pending_logins::{PendingLogin, SlotLoss};
 use super::pool::BUFFER_BYTES;
 use super::report;
 use super::socket::{Socket, SocketError};
-use crate::api::answer::{RequestError, ResponsePart};
+use crate::api::answer::RequestError;
 use crate::api::context::RequestContext;
 use crate::api::dispatch::ParsedRequest;
-use crate::api::handlers::fetch;
 use crate::api::handlers::produce::{self, AppendStep, Unacknowledged};
 use crate::api::table::{CallFuture, Route};
 use crate::api::throttle::RequestThrottle;
@@ -35,20 +35,26 @@ use crate::phase::{NodePhase, PhaseWait, PhaseWatch, lasting_wait, reached};
 use crate::security::sasl::SaslSession;
 
 mod before_login;
+mod fetch;
 mod limited;
 mod login;
 mod metered;
 mod share;
+mod unread;
 mod waiting;
 
 use limited::ConnectionQuotas;
 use login::ConnectionLogin;
 pub(crate) use login::LoginFailure;
+pub(crate) use unread::UnreadHarm;
+use unread::UnreadResponses;
 
 /// Limit of unanswered Produce requests. At the limit the connection is not read.
 const UNACKNOWLEDGED_MAX: usize = 256;
 /// Limit of unsent responses in bytes. At the limit the connection is not read.
 const UNSENT_MAX: usize = 256 * 1024;
+/// A request of this size names thousands of partitions or members, unless it is a Produce request.
+const LONG_REQUEST_BYTES: usize = 128 * 1024;
 /// A partly received request may hold memory for this long without receiving more, if other connections wait for
 /// memory.
 const STALL_MAX: Duration = Duration::from_secs(5);
@@ -65,6 +71,8 @@ pub(crate) enum ConnectionEnd {
     Idle,
     /// A partly received request held memory for [`STALL_MAX`] while other connections waited for memory.
     Stalled,
+    /// The client did not read its responses, at the expense of others.
+    Unread(UnreadHarm),
     /// The node stops, or is fenced for a disk that hangs.
     Stopping,
     /// The listener wants a login, and the client sent another request first.
@@ -114,7 +122,7 @@ pub(crate) struct ClientConnection<E: Env> {
     phase: PhaseWatch,
     until_draining: PhaseWait,
     /// Produce requests whose records are appended and not yet committed, oldest first.
-    unacknowledged: VecDeque<Unacknowledged>,
+    unacknowledged: VecDeque<Unacknowledged<E>>,
     /// Notified when replicas have the records of one of these requests.
     replicated: Arc<Notify>,
     /// Records were appended, and the write-ahead log was not yet asked to write them. One write covers all requests
@@ -128,10 +136,13 @@ pub(crate) struct ClientConnection<E: Env> {
     /// `None` on a listener without SASL.
     login: Option<Box<ConnectionLogin>>,
     quotas: Option<Box<ConnectionQuotas>>,
-    /// The client has exceeded a quota. Its next request waits until then.
+    /// The client has exceeded a quota, or its fetch had no memory to wait. Its next request waits until then.
     muted_until: Option<MonoTime>,
     /// Since when the connection has held memory that others wait for, and the bytes that it has transferred since.
     hoarding: Option<(MonoTime, usize)>,
+    /// The part of the budget that the current request holds. `None` for a small request.
+    request_memory: Option<Reservation>,
+    unread: Option<UnreadResponses>,
     /// Time of the last deadline check.
     checked_at: MonoTime,
     /// One timer for all deadlines. It fires at the earliest of them or before.
@@ -174,6 +185,8 @@ impl<E: Env> ClientConnection<E> {
             quotas: None,
             muted_until: None,
             hoarding: None,
+            request_memory: None,
+            unread: None,
             checked_at: now,
             alarm,
             alarm_at,
@@ -217,6 +230,7 @@ impl<E: Env> ClientConnection<E> {
             if let Err(end) = waited {
                 return end;
             }
+            self.node.env.yield_if_turn_over().await;
         }
     }
 
@@ -227,7 +241,20 @@ impl<E: Env> ClientConnection<E> {
                 Some(frame) => self.serve_metered(frame).await?,
                 None => break,
             }
+            if self.socket.is_mid_frame() && self.node.env.is_turn_over() {
+                self.end_turn().await?;
+            }
         }
+        Ok(())
+    }
+
+    /// Lets other connections run. The next turn may be far away, so the records and responses so far do not wait for it.
+    async fn end_turn(&mut self) -> Result<(), ConnectionEnd> {
+        if std::mem::take(&mut self.uncommitted) {
+            self.node.data_dirs.commit().await;
+        }
+        self.acknowledge_and_send()?;
+        tokio::task::yield_now().await;
         Ok(())
     }
 
@@ -236,7 +263,7 @@ impl<E: Env> ClientConnection<E> {
     }
 
     async fn serve(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
-        let RequestFrame { bytes, has_own_buffer, reservation } = frame;
+        let RequestFrame { bytes, has_own_buffer, mut reservation } = frame;
         let Some(bytes) = self.serve_login(bytes).await? else { return Ok(()) };
         if delegate::is_asked(&bytes) && !self.context.is_controller {
             return Box::pin(self.serve_delegation(bytes)).await;
@@ -249,11 +276,17 @@ impl<E: Env> ClientConnection<E> {
         if self.node.lifecycle.clients.refuses(request.row.key) && !self.context.is_controller {
             return Err(ConnectionEnd::Stopping);
         }
+        self.request_memory = match request.row.key {
+            // Their bytes become the state of a group, and they wait for the requests of other members, which need memory too.
+            ApiKey::JoinGroup | ApiKey::SyncGroup => None,
+            _ => reservation.take(),
+        };
+        drop(reservation);
         let served = match self.node.metadata.has_quotas() && !self.context.is_controller {
             true => Box::pin(self.serve_limited(request, length)).await,
             false => self.route(request, None).await,
         };
-        drop(reservation);
+        self.request_memory = None;
         served
     }
 
@@ -278,34 +311,18 @@ impl<E: Env> ClientConnection<E> {
                 let throttle_ms = throttle.map_or(0, |throttle| throttle.wait_ms);
                 return self.produce(body, own_buffer, throttle_ms).await;
             }
-            Route::Fetch => {
-                let body = self.take_turn(body).await?;
-                let ClientConnection { node, context, socket, phase, limits, .. } = self;
-                let work = fetch::serve(node, context, body, phase, throttle.as_deref_mut());
-                let answer = socket.drive(pin!(work), limits.frame_bytes, true).await?;
-                let mut answer = answer.map_err(ConnectionEnd::Refused)?;
-                check_node(node)?;
-                if let (Some(throttle), [ResponsePart::Bytes(first), ..]) =
-                    (throttle, &mut answer.parts[..])
-                {
-                    throttle.stamp(row.key, context.version, first);
-                }
-                assert!(self.unacknowledged.is_empty(), "requests are answered in order");
-                socket.outgoing.push_parts(answer.parts, answer.length);
-                self.active_at = self.node.env.now();
-                return Ok(());
-            }
+            Route::Fetch => return self.serve_fetch(body, throttle).await,
             Route::Share => {
                 Box::pin(self.serve_share(row.key, body, throttle.as_deref_mut())).await?
             }
             Route::Plain(call) => {
-                let body = self.take_turn(body).await?;
+                let body = self.begin_in_order(body).await?;
                 let ClientConnection { node, context, socket, phase, limits, .. } = self;
                 let work = pin!(unless_closing(call(node, context, body), phase));
                 socket.drive(work, limits.frame_bytes, false).await??
             }
             Route::Controller(call) => {
-                let body = self.take_turn(body).await?;
+                let body = self.begin_in_order(body).await?;
                 let ClientConnection { node, context, socket, phase, limits, heartbeat_of, .. } =
                     self;
                 let work = pin!(async {
@@ -329,9 +346,13 @@ impl<E: Env> ClientConnection<E> {
     }
 
     /// Waits until all earlier requests are answered. Returns the request's body.
-    async fn take_turn(&mut self, body: Bytes) -> Result<Bytes, ConnectionEnd> {
+    async fn begin_in_order(&mut self, body: Bytes) -> Result<Bytes, ConnectionEnd> {
         let body = unpinned(body);
+        self.request_memory.iter_mut().for_each(|memory| memory.shrink_to(body.len()));
         self.settle().await?;
+        if body.len() >= LONG_REQUEST_BYTES {
+            self.node.env.begin_turn(LONG_TURN).await;
+        }
         Ok(body)
     }
 
@@ -357,6 +378,7 @@ impl<E: Env> ClientConnection<E> {
         loop {
             match append.step(&self.node, &self.context) {
                 AppendStep::Done => break,
+                AppendStep::TurnOver => tokio::task::yield_now().await,
                 AppendStep::Busy => self.wait_for_log().await?,
                 AppendStep::NeedsSchemas => {
                     self.commit().await;

@@ -142,6 +142,8 @@ impl Intake {
         } else if needed == 0 && free < ROOM_MIN && self.previous_length > BUFFER_BYTES {
             // Read only a little: whatever this read brings would probably have to be copied to the next request's own buffer.
             self.bytes.reserve(LOOKAHEAD);
+        } else if self.reservation.bytes() < BUFFER_BYTES && self.budget.is_half_used() {
+            self.room_exact(needed).await;
         } else if free >= ROOM_MIN && (needed <= arrived + free || needed > size) {
             // The rest of the request fits, or the request is larger than any buffer of the pool.
             self.reservation.grow_to(self.bytes.capacity()).await;
@@ -160,7 +162,7 @@ impl Intake {
         if self.bytes.len() > UNCHARGED_MAX || self.is_anonymous {
             return;
         }
-        if self.bytes.capacity() > UNCHARGED_MAX {
+        if self.bytes.capacity() > UNCHARGED_MAX || self.bytes.is_empty() {
             self.replace_buffer(BytesMut::with_capacity(self.bytes.len()));
         }
         self.reservation.release();
@@ -214,6 +216,22 @@ impl Intake {
             return;
         }
         self.replace_buffer(self.pool.take(size));
+    }
+
+    /// Makes room for little more than the first request. A buffer of the pool would take 64 KiB of the budget for a request of
+    /// a hundred bytes. This way, a request of up to [`UNCHARGED_MAX`] never waits for memory.
+    async fn room_exact(&mut self, needed: usize) {
+        let arrived = self.bytes.len();
+        let capacity = if needed > arrived { needed.min(arrived * GROWTH) } else { arrived * 2 };
+        let capacity = capacity.max(UNCHARGED_MAX);
+        let charged = self.reservation.bytes().max(UNCHARGED_MAX);
+        if (arrived + 1..=charged).contains(&self.bytes.capacity()) {
+            return;
+        }
+        if capacity > UNCHARGED_MAX {
+            self.reservation.grow_to(capacity).await;
+        }
+        self.replace_buffer(BytesMut::with_capacity(capacity));
     }
 
     fn room_of_anonymous(&mut self, needed: usize) {

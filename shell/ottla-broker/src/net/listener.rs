@@ -16,7 +16,7 @@ use ottla_tls::{ServerTls, TlsSession};
 
 use super::bound::BoundListener;
 use super::budget::Budget;
-use super::connection::{ClientConnection, ConnectionEnd, ConnectionLimits};
+use super::connection::{ClientConnection, ConnectionEnd, ConnectionLimits, UnreadHarm};
 use super::gate::{ConnectionPermit, ConnectionRefusal, Gate};
 use super::hello::WrongHellos;
 use super::intake::FrameError;
@@ -37,6 +37,8 @@ const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Parts of the node that all listeners share.
 pub(crate) struct ListenerContext<E: Env> {
+    /// The environment for the listeners' tasks. That of the controller listeners is the control plane.
+    env: E,
     pub(crate) node: Arc<Node<E>>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) budget: Arc<Budget>,
@@ -48,12 +50,14 @@ pub(crate) struct ListenerContext<E: Env> {
 
 impl<E: Env> ListenerContext<E> {
     pub(crate) fn new(
+        env: E,
         node: &Arc<Node<E>>,
         gate: Arc<Gate>,
         budget: Arc<Budget>,
         phase: &PhaseSender,
     ) -> Arc<ListenerContext<E>> {
         Arc::new(ListenerContext {
+            env,
             node: Arc::clone(node),
             pending_logins: PendingLogins::new(budget.limit_bytes()),
             gate,
@@ -96,7 +100,7 @@ pub(crate) fn serve<E: Env>(
     };
     let accept = |socket| accept_loop(Arc::clone(listening), socket, kind.clone());
     let sockets = listener.sockets.into_iter();
-    sockets.map(|socket| listening.node.env.spawn_lasting("listener", accept(socket))).collect()
+    sockets.map(|socket| listening.env.spawn_lasting("listener", accept(socket))).collect()
 }
 
 /// Accepts connections until the node begins to shut down.
@@ -129,7 +133,7 @@ async fn accept_loop<E: Env>(
             }
             Err(error) => {
                 tracing::warn!(%error, listener = %name, "listener cannot accept connections; it tries again");
-                let env = &listening.node.env;
+                let env = &listening.env;
                 tokio::select! {
                     biased;
                     () = reached(&mut phase, NodePhase::Draining) => return,
@@ -149,7 +153,7 @@ async fn accept<E: Env>(
 ) -> std::io::Result<(E::Stream, SocketAddr)> {
     let room = async {
         if let Some(pause) = pause {
-            listening.node.env.sleep(pause).await;
+            listening.env.sleep(pause).await;
         }
         listening.gate.has_room(&kind.name, kind.is_protected).await;
     };
@@ -202,7 +206,7 @@ fn admit<E: Env>(
     };
     let newcomer = AcceptedClient { stream, context, wants_login: kind.wants_login, permit };
     let node = &listening.node;
-    let env = &listening.node.env;
+    let env = &listening.env;
     let tls = node.config.keyring().tls(&kind.name);
     let slot = || {
         listening.pending_logins.enter(peer.ip(), listening.gate.capacity(&kind.name), env.now())
@@ -216,14 +220,17 @@ fn admit<E: Env>(
         }
         let mut slot = slot();
         let env = env.clone();
-        return drop(node.env.spawn("held", async move {
+        return drop(listening.env.spawn("held", async move {
             let _either = slot.during(&env, env.sleep(held)).await;
             drop(newcomer);
         }));
     }
     match tls {
         Some(tls) => {
-            drop(env.spawn("handshake", encrypt(Arc::clone(listening), tls, newcomer, slot())))
+            drop(env.spawn_for_client(
+                "handshake",
+                encrypt(Arc::clone(listening), tls, newcomer, slot()),
+            ))
         }
         None => start(listening, newcomer, None, kind.wants_login.then(slot)),
     }
@@ -255,7 +262,7 @@ async fn encrypt<E: Env>(
     mut client: AcceptedClient<E>,
     mut slot: PendingLogin,
 ) {
-    let env = &listening.node.env;
+    let env = &listening.env;
     let mut phase = listening.phase.clone();
     // With SASL the login names the user, and the certificate is only checked.
     let handshake = tls::handshake(env, &tls, &mut client.stream, !client.wants_login);
@@ -313,6 +320,7 @@ fn start<E: Env>(
         meter,
         Arc::clone(&listening.pool),
         Arc::clone(&listening.budget),
+        listening.node.response_memory.charge(),
     );
     let node = Arc::clone(&listening.node);
     let limits = limits(&node);
@@ -320,7 +328,7 @@ fn start<E: Env>(
     let phase = listening.phase.clone();
     let connection = ClientConnection::new(node, context, socket, limits, login, phase);
     let listening_of_task = Arc::clone(listening);
-    listening.node.env.spawn("connection", async move {
+    listening.env.spawn_for_client("connection", async move {
         let end = connection.run(slot).await;
         if let Some(number) = number {
             listening_of_task.node.lifecycle.clients.remove(number);
@@ -378,6 +386,15 @@ fn log_end<E: Env>(node: &Node<E>, peer: SocketAddr, end: ConnectionEnd) {
         ConnectionEnd::SessionOver => tracing::info!(
             %peer,
             "connection closed: the client did not log in again within connections.max.reauth.ms, or before its token expired"
+        ),
+        ConnectionEnd::Unread(UnreadHarm::Memory) => tracing::warn!(
+            %peer,
+            "connection closed: the client does not read its responses, and others need their memory; \
+             lower its fetch.max.bytes, or raise ottla.memory.budget"
+        ),
+        ConnectionEnd::Unread(UnreadHarm::DeletedFile) => tracing::info!(
+            %peer,
+            "connection closed: the client does not read a response, which keeps a deleted segment on the disk"
         ),
         ConnectionEnd::Stalled => tracing::info!(
             %peer,

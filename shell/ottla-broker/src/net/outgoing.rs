@@ -17,6 +17,8 @@ use crate::log::FileRange;
 const GATHER_MAX: usize = 2 * 1024;
 /// Largest number of slices in one write.
 const SLICES_MAX: usize = 64;
+/// A client that reads quickly never fills its socket, so this limit ends its turn.
+const FLUSH_BYTES_MAX: usize = 2 << 20;
 /// Size of the length field before every response.
 const PREFIX: usize = 4;
 /// First capacity of the buffer for small chunks: enough for the responses to several requests.
@@ -35,11 +37,21 @@ pub(crate) struct Outgoing<F> {
     /// Small chunks that follow after `chunks`.
     tail: BytesMut,
     bytes: usize,
+    /// The part of `bytes` that is in files.
+    file_bytes: usize,
+    /// The number of chunks at the back of `chunks` that were added since [`Outgoing::detach`]. Some may have been sent since.
+    shared_chunks: usize,
 }
 
 impl<F> Default for Outgoing<F> {
     fn default() -> Outgoing<F> {
-        Outgoing { chunks: VecDeque::new(), tail: BytesMut::new(), bytes: 0 }
+        Outgoing {
+            chunks: VecDeque::new(),
+            tail: BytesMut::new(),
+            bytes: 0,
+            file_bytes: 0,
+            shared_chunks: 0,
+        }
     }
 }
 
@@ -90,7 +102,11 @@ impl<F: File> Outgoing<F> {
                 }
                 part => {
                     self.seal();
+                    if let ResponsePart::File(range) = &part {
+                        self.file_bytes += range.len();
+                    }
                     self.chunks.push_back(part);
+                    self.shared_chunks += 1;
                 }
             }
         }
@@ -108,13 +124,41 @@ impl<F: File> Outgoing<F> {
         self.bytes
     }
 
-    /// Writes until the queue is empty or the socket accepts no more. Returns the number of written bytes.
+    /// The part of [`Outgoing::bytes`] that is in memory.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes - self.file_bytes
+    }
+
+    /// Whether [`Outgoing::detach`] has nothing to do.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.shared_chunks == 0 || self.chunks.is_empty()
+    }
+
+    /// Copies the unsent chunks out of the buffers that they share.
+    ///
+    /// A batch of a few kilobytes keeps a whole staging buffer of the log alive. That costs nothing while the log needs the buffer
+    /// too. But without this copy, a response that stays unread would hold many times the memory for which it is charged.
+    pub(crate) fn detach(&mut self) {
+        for part in self.chunks.iter_mut().rev().take(std::mem::take(&mut self.shared_chunks)) {
+            if let ResponsePart::Bytes(chunk) = part {
+                *chunk = Bytes::copy_from_slice(chunk);
+            }
+        }
+    }
+
+    /// Whether unsent bytes are in a file that has been deleted.
+    pub(crate) fn has_deleted_file(&self) -> bool {
+        let mut parts = self.chunks.iter();
+        parts.any(|part| matches!(part, ResponsePart::File(range) if range.file().is_deleted()))
+    }
+
+    /// Writes until the queue is empty, the socket accepts no more, or [`FLUSH_BYTES_MAX`] are written. Returns the number of written bytes.
     pub(crate) fn flush(
         &mut self,
         mut write: impl FnMut(NextWrite<'_, F>) -> io::Result<usize>,
     ) -> io::Result<usize> {
         let mut written = 0;
-        while self.bytes > 0 {
+        while self.bytes > 0 && written < FLUSH_BYTES_MAX {
             let answer = match self.chunks.front() {
                 // The usual case: small responses only.
                 None => write(NextWrite::Slices(&[IoSlice::new(&self.tail)], false)),
@@ -153,6 +197,7 @@ impl<F: File> Outgoing<F> {
     fn seal(&mut self) {
         if !self.tail.is_empty() {
             self.chunks.push_back(ResponsePart::Bytes(self.tail.split().freeze()));
+            self.shared_chunks += 1;
         }
     }
 
@@ -163,6 +208,9 @@ impl<F: File> Outgoing<F> {
                 self.tail.advance(taken);
                 break;
             };
+            if let ResponsePart::File(range) = front {
+                self.file_bytes -= range.len().min(taken);
+            }
             if front.len() > taken {
                 match front {
                     ResponsePart::Bytes(chunk) => chunk.advance(taken),

@@ -18,6 +18,7 @@ use super::low_watermark::LowWatermark;
 use super::outgoing::{NextWrite, Outgoing};
 use super::pool::BufferPool;
 use super::tls::{self, WithoutWaiting};
+use crate::memory_account::MemoryCharge;
 use crate::meters::ConnectionMeter;
 
 /// The maximum bytes of later requests that are received while a request is being served.
@@ -32,6 +33,8 @@ pub(crate) struct Socket<S: Stream> {
     pub(super) low_watermark: LowWatermark,
     pub(crate) meter: ConnectionMeter,
     pub(crate) outgoing: Outgoing<S::File>,
+    /// The memory of `outgoing` after the last attempt to send.
+    unsent_memory: MemoryCharge,
     /// The client closed its side of the connection.
     pub(crate) ended: bool,
 }
@@ -69,6 +72,7 @@ impl<S: Stream> Socket<S> {
         meter: ConnectionMeter,
         pool: Arc<BufferPool>,
         budget: Arc<Budget>,
+        unsent_memory: MemoryCharge,
     ) -> Socket<S> {
         let intake = Intake::new(pool, budget);
         Socket {
@@ -78,6 +82,7 @@ impl<S: Stream> Socket<S> {
             low_watermark: LowWatermark::default(),
             meter,
             outgoing: Outgoing::default(),
+            unsent_memory,
             ended: false,
         }
     }
@@ -205,6 +210,7 @@ impl<S: Stream> Socket<S> {
         }
         self.meter.sending(self.outgoing.bytes());
         let sent = self.write()?;
+        self.unsent_memory.set(self.outgoing.memory_bytes());
         self.meter.sent(sent, self.outgoing.is_empty());
         Ok(sent)
     }

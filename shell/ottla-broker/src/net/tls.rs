@@ -3,7 +3,7 @@
 use std::io::{self, IoSlice};
 use std::time::Duration;
 
-use ottla_env::{Env, File as _, Stream};
+use ottla_env::{Env, FULL_TURN, File as _, Stream};
 use ottla_tls::{ServerTls, TlsSession, handshake_failure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -33,7 +33,7 @@ pub(super) async fn handshake<E: Env>(
     stream: &mut E::Stream,
     names_user: bool,
 ) -> Result<(TlsSession, Option<String>), HandshakeEnd> {
-    let Ok(outcome) = env.timeout(HANDSHAKE_MAX, accept(tls, stream, names_user)).await else {
+    let Ok(outcome) = env.timeout(HANDSHAKE_MAX, accept(env, tls, stream, names_user)).await else {
         let limit = HANDSHAKE_MAX.as_secs();
         return Err(HandshakeEnd::Refused(format!(
             "it took more than {limit} s; check the client and its network"
@@ -51,9 +51,10 @@ pub(super) async fn linger<E: Env>(env: &E, mut stream: E::Stream) {
     let _closed_anyway = env.timeout(LINGER_MAX, reading).await;
 }
 
-async fn accept<S: Stream>(
+async fn accept<E: Env>(
+    env: &E,
     tls: &ServerTls,
-    stream: &mut S,
+    stream: &mut E::Stream,
     names_user: bool,
 ) -> Result<(TlsSession, Option<String>), HandshakeEnd> {
     let mut first = [0; 4];
@@ -65,6 +66,8 @@ async fn accept<S: Stream>(
     }
     let failed =
         |error| handshake_failure(&error).map_or(HandshakeEnd::Left, HandshakeEnd::Refused);
+    // The signature takes about that long, and a new connection has no earlier turns that would show it.
+    env.begin_turn(FULL_TURN).await;
     let accepted = tls.accept(first, stream).await.map_err(failed)?;
     let user = if names_user { tls.user(&accepted).map_err(HandshakeEnd::Refused)? } else { None };
     Ok((accepted.into_session(), user))

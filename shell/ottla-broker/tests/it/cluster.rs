@@ -26,6 +26,8 @@ mod damage;
 
 mod deposed;
 
+mod early_acks;
+
 mod failover;
 
 mod fetchers;

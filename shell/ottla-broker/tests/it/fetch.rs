@@ -15,7 +15,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use crate::world::{Client, Node, Place, TIME_LIMIT, batch, on_os, on_sim, produce_request};
 
 /// A request for partition 0 from an offset on. It has no session and does not wait.
-fn request(topic: &str, offset: i64) -> FetchRequest {
+pub(crate) fn request(topic: &str, offset: i64) -> FetchRequest {
     let partition = FetchPartition {
         partition: 0,
         fetch_offset: offset,

@@ -25,6 +25,7 @@ mod limits;
 mod login;
 mod metadata;
 mod missing;
+mod overload;
 mod produce;
 mod producers;
 mod queues;

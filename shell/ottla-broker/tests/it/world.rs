@@ -95,6 +95,15 @@ impl<E: Env> Node<E> {
         Client::open(&self.env, self.address).await
     }
 
+    /// The value of a series of the node's metrics.
+    pub(crate) async fn metric(&self, series: &str) -> f64 {
+        let mut page = Vec::new();
+        self.broker.monitor().node_page(Default::default(), &mut |piece| page.extend(piece)).await;
+        let page = String::from_utf8(page).unwrap();
+        let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        value.unwrap().parse().unwrap()
+    }
+
     /// Creates a topic with one partition.
     pub(crate) async fn create_topic(&self, name: &str, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {

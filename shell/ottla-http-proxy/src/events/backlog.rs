@@ -50,7 +50,7 @@ impl BacklogReader {
     pub(super) fn start(self, tails: Arc<TopicTails>) -> mpsc::Receiver<HttpResult<BacklogPart>> {
         let (sender, parts) = mpsc::channel(1);
         let env = self.node.env.clone();
-        drop(env.spawn("http backlog", async move {
+        drop(env.spawn_for_client("http backlog", async move {
             let reading = async {
                 let _turn = tails.own_readers.acquire().await;
                 self.read(&sender).await

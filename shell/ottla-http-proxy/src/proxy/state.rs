@@ -64,7 +64,7 @@ impl ProxyState {
         instances.insert(key.clone(), Arc::clone(&instance));
         let state = Arc::clone(self);
         let env = call.env.clone();
-        drop(call.env.spawn("http consumer", async move {
+        drop(call.env.spawn_for_client("http consumer", async move {
             loop {
                 env.sleep(KEEP_ALIVE_INTERVAL).await;
                 let Ok(mut turn) = instance.turn().await else { return };

@@ -179,6 +179,9 @@ impl<E: Env> ReplicaDriver<E> {
             false if is_registered => self.take_roles(image).await?,
             false => return Ok(()),
         };
+        if me.is_none_or(|me| me.fenced) {
+            self.registry.node_wide().note_current_roles(image.next_offset);
+        }
         self.proofs.lock().forget_removals();
         self.data_dirs.clear_pending_imports(&|id| {
             let state = image.topics.partition(id.topic_id, id.partition);

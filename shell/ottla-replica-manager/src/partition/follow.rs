@@ -7,7 +7,9 @@
 use bytes::Bytes;
 use ottla_env::Env;
 use ottla_log::producers::TransactionRule;
-use ottla_log::{AppendError, AppendOptions, BatchOrigin, LogError, LogGap, RecordsBuffer};
+use ottla_log::{
+    AppendError, AppendOptions, BatchOrigin, LogError, LogGap, Offsets, RecordsBuffer,
+};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::{BatchHeader, batches};
 use ottla_replica::follower::{EpochEnd, FollowerAction, FollowerEvent, LeaderResponse};
@@ -254,21 +256,21 @@ impl<E: Env> HostedPartition<E> {
         let partition = self.log.id();
         match change {
             LogChange::Truncate { to, below_high_watermark } => {
+                let Offsets { high_watermark, log_end, .. } = self.log.offsets();
+                // A log with a gap is truncated only to fetch the same records again.
+                let has_diverged = self.log.missing().is_none();
                 if below_high_watermark {
-                    let high_watermark = self.log.offsets().high_watermark;
                     tracing::warn!(
                         %partition, high_watermark, epoch,
                         "this replica sets its committed records from offset {to} on aside: the new \
                          leader was elected uncleanly and does not have them, or one of the two logs has a gap"
                     );
-                } else {
-                    // These records were never committed. Producers with `acks=all` send them again.
-                    tracing::debug!(
-                        %partition, to, epoch,
-                        "deleted uncommitted records that the new leader does not have"
-                    );
                 }
-                self.log.truncate_following(epoch, to)
+                let lsn = self.log.truncate_following(epoch, to)?;
+                if has_diverged {
+                    self.report_truncation(to, high_watermark, log_end);
+                }
+                Ok(lsn)
             }
             LogChange::Restart { at } => {
                 // The simulator matches this log line by its name and fields, so keep them unchanged.

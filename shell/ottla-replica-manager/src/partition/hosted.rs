@@ -276,6 +276,9 @@ impl<E: Env> HostedPartition<E> {
         }
         self.log.set_replicated(!alone)?;
         self.log.lead(state.leader_epoch)?;
+        if !self.is_leader() {
+            replica.first_led_epoch.store(state.leader_epoch, Ordering::SeqCst);
+        }
         replica.commits.begin(state.leader_epoch);
         if alone {
             *role = ReplicaRole::Alone;

@@ -13,6 +13,8 @@ mod replica;
 
 pub(crate) mod hosted;
 
+mod early_acks;
+
 mod tiered;
 
 pub mod gap_field;

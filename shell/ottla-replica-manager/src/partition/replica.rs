@@ -6,7 +6,7 @@
 //!
 //! The *slow-replica check* (ADR 57) lets a leader find a follower that delays commits.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_config::ThrottledReplicas;
@@ -101,6 +101,10 @@ pub(crate) struct Replica<E: Env> {
     pub(super) is_check_due: AtomicBool,
     /// End of the records that this node has acknowledged with acks=1 without waiting for its followers. It is 0 on a follower.
     pub(super) acknowledged_end: AtomicI64,
+    /// The part of those records whose responses were written. It outlasts the leadership, so that a truncation can report them.
+    pub(super) confirmed_end: AtomicI64,
+    /// The epoch in which this node last became the leader. A reassignment raises the epoch without a change of the leader.
+    pub(super) first_led_epoch: AtomicI32,
     pub(super) whole_copy: WholeCopy,
     pub(super) role: Mutex<ReplicaRole>,
     pub(super) watchers: Arc<PartitionWatchers>,
@@ -122,6 +126,8 @@ impl<E: Env> Replica<E> {
             is_reassigning: AtomicBool::new(false),
             is_check_due: AtomicBool::new(false),
             acknowledged_end: AtomicI64::new(0),
+            confirmed_end: AtomicI64::new(0),
+            first_led_epoch: AtomicI32::new(NO_EPOCH),
             whole_copy: WholeCopy::default(),
             role: Mutex::new(ReplicaRole::Nothing),
             watchers: Arc::default(),

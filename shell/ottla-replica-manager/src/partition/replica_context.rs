@@ -20,6 +20,8 @@ use crate::identity::SharedConfig;
 use crate::meters::Counter;
 use crate::tier::NodeTier;
 
+const NOT_FENCED: i64 = -1;
+
 /// A partition: the topic's id and the partition's index.
 pub type PartitionKey = (Uuid, i32);
 
@@ -41,6 +43,9 @@ pub struct ReplicaContext<E: Env> {
     config: SharedConfig,
     /// The epoch of this broker's registration; -1 before it.
     broker_epoch: AtomicI64,
+    /// While the controller has said that this broker is fenced, and the metadata does not show it yet: the next offset of the
+    /// metadata at that time. Otherwise [`NOT_FENCED`].
+    fenced_after: AtomicI64,
     /// This node has begun to shut down.
     pub(crate) is_shutting_down: AtomicBool,
     /// A majority of the voters has been shut down, so no further change of a leader or an ISR can be recorded.
@@ -56,6 +61,9 @@ pub struct ReplicaContext<E: Env> {
     pub slow_brokers: Mutex<SlowBrokers>,
     /// The time for which this node has slowed producers so that a follower could catch up.
     pub catch_up_delay_ms: Counter,
+    /// The offsets that replicas have truncated because a new leader lacks them, and those that are known to have been acknowledged.
+    pub truncated_records: Counter,
+    pub truncated_acknowledged_records: Counter,
     /// The replicas for which the metadata names the wrong data directory, each with the directory that really has it.
     misplaced: Mutex<BTreeMap<PartitionKey, Uuid>>,
     misplacement_noted: Notify,
@@ -78,6 +86,7 @@ impl<E: Env> ReplicaContext<E> {
             node_id,
             config,
             broker_epoch: AtomicI64::new(-1),
+            fenced_after: AtomicI64::new(NOT_FENCED),
             is_shutting_down: AtomicBool::new(false),
             is_quorum_shut_down: AtomicBool::new(false),
             quorum_ends: Notify::new(),
@@ -87,6 +96,8 @@ impl<E: Env> ReplicaContext<E> {
             check_wanted: Notify::new(),
             slow_brokers: Mutex::default(),
             catch_up_delay_ms: Counter::default(),
+            truncated_records: Counter::default(),
+            truncated_acknowledged_records: Counter::default(),
             misplaced: Mutex::default(),
             misplacement_noted: Notify::new(),
             sending: Mutex::default(),
@@ -110,6 +121,24 @@ impl<E: Env> ReplicaContext<E> {
     /// Sets the broker epoch after a new registration.
     pub(crate) fn set_broker_epoch(&self, epoch: i64) {
         self.broker_epoch.store(epoch, Ordering::SeqCst);
+    }
+
+    /// Notes that the controller has fenced this broker, although the metadata up to `metadata_offset` lets it lead. Returns whether
+    /// that is news.
+    pub fn note_fenced(&self, metadata_offset: i64) -> bool {
+        self.fenced_after.swap(metadata_offset, Ordering::SeqCst) == NOT_FENCED
+    }
+
+    /// Notes that the roles of the metadata up to `metadata_offset` are current. The fence has a later offset than the one at which
+    /// it was noted, so that offset itself does not count.
+    pub fn note_current_roles(&self, metadata_offset: i64) {
+        let ended = |fenced_after| (metadata_offset > fenced_after).then_some(NOT_FENCED);
+        let _stays = self.fenced_after.fetch_update(Ordering::SeqCst, Ordering::SeqCst, ended);
+    }
+
+    /// Whether this broker knows that its leaderships have ended, although its replicas still have those roles.
+    pub fn is_fenced(&self) -> bool {
+        self.fenced_after.load(Ordering::SeqCst) != NOT_FENCED
     }
 
     /// Whether this node or the whole cluster is being shut down. A batch with acks=1 is then treated like one with acks=all; see

@@ -60,13 +60,20 @@ use pass::FetchPass;
 /// Type of the files that hold the records.
 type FileOf<E> = <<E as Env>::Disk as Disk>::File;
 
+/// What a fetch needs of its connection.
+pub(crate) struct FetchConnection<'a> {
+    pub(crate) phase: &'a mut PhaseWatch,
+    pub(crate) throttle: Option<&'a mut RequestThrottle>,
+    /// If this is given, a consumer's fetch does not wait for records, and stores here for how long it would have waited.
+    pub(crate) skipped_wait: Option<&'a mut Duration>,
+}
+
 /// Serves one request.
 pub(crate) async fn serve<E: Env>(
     node: &Arc<Node<E>>,
     context: &RequestContext,
     body: Bytes,
-    phase: &mut PhaseWatch,
-    mut throttle: Option<&mut RequestThrottle>,
+    FetchConnection { phase, mut throttle, skipped_wait }: FetchConnection<'_>,
 ) -> Result<PartedAnswer<FileOf<E>>, RequestError> {
     let request: FetchRequest = body::read(body, context.version)?;
     if context.is_controller {
@@ -84,7 +91,12 @@ pub(crate) async fn serve<E: Env>(
     if let Some(throttle) = &mut throttle {
         quota::limit(throttle, &mut params);
     }
-    let limits = FetchWait::of(&request, params.max_bytes, now);
+    let mut limits = FetchWait::of(&request, params.max_bytes, now);
+    let max_wait = limits.deadline.unwrap_or(now).since(now);
+    let skipped_wait = if params.is_application() { skipped_wait } else { None };
+    if skipped_wait.is_some() {
+        limits.deadline = None;
+    }
     let fetch_context =
         node.sessions.new_context(request::session_request(request, context.version), now);
     let mut fetch_context = match fetch_context {
@@ -95,9 +107,18 @@ pub(crate) async fn serve<E: Env>(
         }
     };
     if let FetchContext::Incremental(lease) = &mut fetch_context {
-        lease.expire_idle_marks(start, limits.deadline.unwrap_or(now).since(now));
+        lease.expire_idle_marks(start, max_wait);
     }
     let mut pass = read_until_enough(node, &params, &limits, &mut fetch_context, phase).await;
+    if let Some(skipped_wait) = skipped_wait
+        && !is_enough(&pass, &limits)
+    {
+        *skipped_wait = max_wait;
+    }
+    // One follower carries the records of all producers, so an equal share of the time would let it fall behind.
+    if params.follower().is_some() && pass.bytes > 0 {
+        node.env.prioritize_task();
+    }
     let is_throttled =
         is_waiting_for_tier(&pass) && !pass.is_urgent && pass.tier.is_throttled(&pass.fetched);
     if is_waiting_for_tier(&pass) {
@@ -236,6 +257,7 @@ async fn read_until_enough<E: Env>(
         // Bytes are counted when they are appended, but become visible only later. If the fetch was woken before all of them were
         // visible, the rest is not counted again. So after such a wake-up the fetch reads again after any progress.
         let missing = if woken_early || is_late { 1 } else { limits.min_bytes.max(1) - pass.bytes };
+        pass.drop_records();
         tokio::select! {
             biased;
             () = waiter.arrived(i64::try_from(missing).unwrap_or(i64::MAX)) => woken_early = true,
@@ -248,7 +270,7 @@ async fn read_until_enough<E: Env>(
             () = &mut refilled, if !is_waiting_for_tier(&pass) => break,
             () = unthrottled(node, &pass) => {}
             () = pass.tier.loaded(&node.env) => {}
-            () = reached(phase, NodePhase::Draining) => return pass,
+            () = reached(phase, NodePhase::Draining) => break,
         }
     }
     // Read once more. Records that stay below `min.bytes` have woken nobody, and would otherwise wait for the end of the next fetch.

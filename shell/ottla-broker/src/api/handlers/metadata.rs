@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{Scope, keys};
-use ottla_env::Env;
+use ottla_env::{Env, LONG_TURN};
 use ottla_metadata::controller::{NewInternalTopic, Refusal};
 use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use ottla_metadata::rights::RightCase;
@@ -43,6 +43,9 @@ const LISTENER_ERROR: i16 = 6;
 /// Pause between two checks whether an unreachable leader has been replaced.
 const DOUBT_PAUSE: Duration = Duration::from_millis(5);
 const DOUBT_PAUSES_MAX: u32 = 60;
+/// A response for many topics of a cluster with many partitions takes milliseconds. Tools ask for it on new connections.
+const MANY_TOPICS: usize = 100;
+const MANY_PARTITIONS: usize = 5_000;
 
 /// The client's view of the cluster, and the version of its request.
 #[derive(Clone, Copy)]
@@ -83,6 +86,10 @@ pub(crate) async fn handle<E: Env>(
         && node.config.get().topic.auto_create_topics_enable
     {
         refusals = create_missing(node, context, topics, access).await;
+    }
+    let is_for_many = asked.as_ref().is_none_or(|topics| topics.len() >= MANY_TOPICS);
+    if is_for_many && node.metadata.image().topics.partition_count() >= MANY_PARTITIONS {
+        node.env.begin_turn(LONG_TURN).await;
     }
     let image = settled_image(node).await;
     let view = ListenerView { image: &image, listener: &context.listener };

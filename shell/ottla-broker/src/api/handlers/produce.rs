@@ -1,6 +1,7 @@
 //! Produce (key 0): v0-13. Appends records at once, and answers when they are committed.
 //!
 //! - acks=1: the response waits until the records are on this node's stable storage (with `ottla.flush=none`: in its page cache).
+//!   It has NOT_LEADER_OR_FOLLOWER if this node has learned meanwhile that it is fenced or replaced.
 //! - acks=-1: the response waits until the records are on the stable storage of all in-sync replicas. There must be at least
 //!   `min.insync.replicas` of them, or as many as the partition has replicas.
 //! - acks=0: there is no response. If such a request fails, its connection is closed, so that the client notices.
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_env::{Env, MonoTime, Panicked, contained};
+use ottla_env::{Env, LONG_TURN, MonoTime, Panicked, contained};
 use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::{
@@ -24,6 +25,7 @@ use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::records::{BatchError, BatchHeader};
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 use ottla_replica_manager::{HostedPartition, HostedTopic, Ticket};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::api::access::RequestAccess;
@@ -52,6 +54,8 @@ pub(crate) use unacknowledged::Unacknowledged;
 /// Least time that a request waits for its records to be committed. A shorter `timeout.ms` would fail requests whose
 /// records the next group commit makes durable.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// gzip takes a millisecond or more for this many bytes.
+const LONG_CONVERSION_BYTES: usize = 64 << 10;
 /// Stands for no offset and no timestamp.
 const NONE: i64 = -1;
 /// First version that names topics by id.
@@ -68,6 +72,8 @@ pub(crate) enum AppendStep {
     Busy,
     /// A topic validates its records. Call [`Append::read_schemas`], then `step` again.
     NeedsSchemas,
+    /// The next batch needs a new turn of the connection. Yield, then call `step` again.
+    TurnOver,
 }
 
 /// A Produce request that is being appended, partition by partition.
@@ -85,12 +91,14 @@ pub(crate) struct Append<E: Env> {
     topics: std::vec::IntoIter<TopicProduceData>,
     /// The current topic: its response so far, and the partitions that are not yet appended.
     current: Option<(TopicProduceResponse, std::vec::IntoIter<PartitionProduceData>)>,
-    /// The partition whose append must be retried, because the write-ahead log was full or the schemas were not read yet.
+    /// The partition whose append must be retried, because the write-ahead log was full, the schemas were not read yet, or
+    /// the turn was over.
     waiting: Option<PartitionProduceData>,
     response: ProduceResponse,
     mark: WalPositions,
     /// Appends that other replicas must have before the request is answered.
-    awaited: Vec<Awaited<E>>,
+    awaited: Vec<ReplicatedAppend<E>>,
+    early: EarlyAppends<E>,
     first_error: Option<ErrorCode>,
 }
 
@@ -124,6 +132,7 @@ pub(crate) fn begin<E: Env>(
         response: ProduceResponse { responses, ..ProduceResponse::default() },
         mark: WalPositions::default(),
         awaited: Vec::new(),
+        early: EarlyAppends::new(),
         first_error: None,
     })
 }
@@ -169,6 +178,7 @@ impl<E: Env> Append<E> {
     pub(crate) fn step(&mut self, node: &Node<E>, context: &RequestContext) -> AppendStep {
         let now_ms = node.env.wall_ms();
         let access = RequestAccess::of(node, context, ApiKey::Produce);
+        let mut has_worked = false;
         while self.current.is_some() || self.next_topic() {
             let (response, partitions) = self.current.as_mut().expect("there is a topic");
             let mut topic = find_topic(node, response, context.version);
@@ -179,6 +189,14 @@ impl<E: Env> Append<E> {
             let mut next = self.waiting.take().or_else(|| partitions.next());
             while let Some(data) = next {
                 let batch = ProducedBatch::new(response, &data, self.own_buffer.as_ref());
+                let is_long = topic.as_ref().is_ok_and(|topic| is_long_conversion(topic, &batch));
+                if is_long && !node.env.request_turn(LONG_TURN)
+                    || has_worked && node.env.is_turn_over()
+                {
+                    self.waiting = Some(data);
+                    return AppendStep::TurnOver;
+                }
+                has_worked = true;
                 let outcome = match &topic {
                     Ok(topic) => {
                         let confirmed = self.confirmed.as_ref();
@@ -199,12 +217,23 @@ impl<E: Env> Append<E> {
                     self.first_error.get_or_insert(error);
                 }
                 match &outcome {
-                    Ok((appended, Some((partition, epoch)))) => self.awaited.push(Awaited {
-                        partition: Arc::clone(partition),
-                        epoch: *epoch,
-                        offset: appended.last_offset,
-                        place: (self.response.responses.len(), response.partition_responses.len()),
-                    }),
+                    Ok((appended, Some(replication))) => {
+                        let append = ReplicatedAppend {
+                            partition: Arc::clone(replication.partition),
+                            epoch: replication.epoch,
+                            offset: appended.last_offset,
+                            place: (
+                                self.response.responses.len(),
+                                response.partition_responses.len(),
+                            ),
+                        };
+                        if replication.is_awaited {
+                            self.awaited.push(append);
+                        } else {
+                            self.mark.raise(appended.dir_index, appended.lsn);
+                            self.early.push(append);
+                        }
+                    }
                     Ok((appended, None)) => self.mark.raise(appended.dir_index, appended.lsn),
                     Err(failed) => measure::log_refusal(node, context, &batch, &failed.error),
                 }
@@ -225,19 +254,20 @@ impl<E: Env> Append<E> {
         node: &Node<E>,
         context: &RequestContext,
         notify: &Arc<Notify>,
-    ) -> Result<Option<Unacknowledged>, RequestError> {
+    ) -> Result<Option<Unacknowledged<E>>, RequestError> {
         if self.params.acks == 0 {
             return match self.first_error {
                 Some(error) => Err(RequestError::Unacknowledged(error.name())),
                 None => Ok(None),
             };
         }
-        let Append { mark, deadline, envelope, mut response, awaited, first_error, .. } = self;
+        let Append { mark, deadline, envelope, mut response, awaited, early, first_error, .. } =
+            self;
         if first_error == Some(ErrorCode::NotLeaderOrFollower) {
             leaders::add(node, context, &mut response);
         }
         let awaited = (!awaited.is_empty()).then(|| wait_for_replicas(&awaited, notify));
-        Ok(Some(Unacknowledged { mark, deadline, envelope, response, awaited }))
+        Ok(Some(Unacknowledged { mark, deadline, envelope, response, awaited, early }))
     }
 
     fn next_topic(&mut self) -> bool {
@@ -291,8 +321,11 @@ impl<'a> ProducedBatch<'a> {
     }
 }
 
-/// An append that other replicas must have before the request is answered.
-struct Awaited<E: Env> {
+/// The appends with acks=1 to partitions that have followers.
+type EarlyAppends<E> = SmallVec<[ReplicatedAppend<E>; 1]>;
+
+/// An append to a partition that has followers.
+struct ReplicatedAppend<E: Env> {
     partition: Arc<HostedPartition<E>>,
     epoch: i32,
     offset: i64,
@@ -301,7 +334,7 @@ struct Awaited<E: Env> {
 }
 
 /// Begins to wait until all these appends are committed.
-fn wait_for_replicas<E: Env>(awaited: &[Awaited<E>], notify: &Arc<Notify>) -> ReplicaWait {
+fn wait_for_replicas<E: Env>(awaited: &[ReplicatedAppend<E>], notify: &Arc<Notify>) -> ReplicaWait {
     let ticket = Ticket::new(awaited.len(), Arc::clone(notify));
     for (place, one) in awaited.iter().enumerate() {
         one.partition.await_commit(one.epoch, one.offset, &ticket, place);
@@ -367,19 +400,37 @@ impl From<Panicked> for FailedAppend {
     }
 }
 
-/// The append, and the partition with its leader epoch if other replicas must have the records before the response.
-type AppendOutcome<E> = (Appended, Option<(Arc<HostedPartition<E>>, i32)>);
+/// The append, and its replication if the partition has followers.
+type AppendOutcome<'a, E> = (Appended, Option<AppendReplication<'a, E>>);
+
+struct AppendReplication<'a, E: Env> {
+    partition: &'a Arc<HostedPartition<E>>,
+    epoch: i32,
+    /// Whether the other replicas must have the records before the response.
+    is_awaited: bool,
+}
+
+/// Whether the topic makes the broker compress this batch anew, which takes up to a hundred times as long as checking it.
+fn is_long_conversion<E: Env>(topic: &HostedTopic<E>, batch: &ProducedBatch<'_>) -> bool {
+    if batch.records.len() < LONG_CONVERSION_BYTES {
+        return false;
+    }
+    match (topic.partition(batch.index), &batch.header) {
+        (Some(partition), Ok(header)) => partition.log.converts(header),
+        _ => false,
+    }
+}
 
 /// Appends the records of one partition.
-fn append<E: Env>(
+fn append<'a, E: Env>(
     node: &Node<E>,
-    topic: &HostedTopic<E>,
+    topic: &'a HostedTopic<E>,
     batch: &ProducedBatch<'_>,
     context: &RequestContext,
     params: ProduceParams,
     confirmed: Option<&Confirmed>,
     now_ms: i64,
-) -> Result<AppendOutcome<E>, FailedAppend> {
+) -> Result<AppendOutcome<'a, E>, FailedAppend> {
     if !matches!(params.acks, -1..=1) {
         return Err(ErrorCode::InvalidRequiredAcks.into());
     }
@@ -388,6 +439,9 @@ fn append<E: Env>(
         error_without_replica(image.topics.by_id(topic.id), batch.index)
     })?;
     let leadership = partition.leadership()?;
+    if leadership.with_others && node.partitions.node_wide().is_fenced() {
+        return Err(ErrorCode::NotLeaderOrFollower.into());
+    }
     if topic.is_restricted {
         restricted::check(node, topic, partition, batch, context, params.registry)?;
     }
@@ -430,9 +484,10 @@ fn append<E: Env>(
         FailedAppend { error, log_start_offset, needs_schemas: false }
     })?;
     let is_early = leadership.with_others && params.acks == 1 && !awaits_others;
-    let awaits_others =
+    let is_awaited =
         awaits_others || is_early && !partition.acknowledge_early(appended.last_offset);
-    Ok((appended, awaits_others.then(|| (Arc::clone(partition), leadership.epoch))))
+    let replication = AppendReplication { partition, epoch: leadership.epoch, is_awaited };
+    Ok((appended, (is_awaited || is_early).then_some(replication)))
 }
 
 /// Rejects a batch if an earlier batch of its producer was rejected and has not been retried yet. Both get the same

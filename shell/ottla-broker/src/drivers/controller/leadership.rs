@@ -12,7 +12,7 @@ use ottla_quorum::{QuorumView, Unplaced};
 use tokio::sync::mpsc;
 
 use super::machine::ControllerMachine;
-use super::{ControllerDriver, Decided, Submission};
+use super::{CommandQueues, ControllerDriver, Decided, Submission};
 use crate::security::users;
 
 /// Pause before a new leader retries to become the active controller, and before a failed timer is retried.
@@ -21,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Runs until the node stops.
 pub(super) async fn run<E: Env>(
     driver: Arc<ControllerDriver<E>>,
-    mut commands: mpsc::Receiver<Submission>,
+    mut commands: CommandQueues<mpsc::Receiver<Submission>>,
 ) {
     let mut view = driver.raft.watch();
     let mut images = driver.metadata.watch_image();
@@ -61,24 +61,25 @@ pub(super) async fn run<E: Env>(
             running.controller.share(&images.borrow_and_update());
         }
         let due = driver.due(machine.as_ref());
-        tokio::select! {
+        let submission = tokio::select! {
             biased;
-            changed = view.changed() => if changed.is_err() { return },
-            changed = images.changed() => if changed.is_err() { return },
+            changed = view.changed() => if changed.is_err() { return } else { continue },
+            changed = images.changed() => if changed.is_err() { return } else { continue },
+            submission = commands.membership.recv() => submission,
             () = due => {
                 // A tick runs the controller's timers and has no reply. If it fails, the timers remain due and are retried after a
                 // pause.
                 if driver.decide(&mut machine, ControllerCommand::Tick).await.is_err() {
                     driver.env.sleep(RETRY_PAUSE).await;
                 }
+                continue;
             }
-            submission = commands.recv() => {
-                let Some(Submission { queued_at, command, answer }) = submission else { return };
-                let began = driver.meters.lap(queued_at, &driver.meters.controller_queue);
-                let _gone = answer.send(driver.decide(&mut machine, command).await);
-                driver.meters.lap(began, &driver.meters.controller_work);
-            }
-        }
+            submission = commands.others.recv() => submission,
+        };
+        let Some(Submission { queued_at, command, answer }) = submission else { return };
+        let began = driver.meters.lap(queued_at, &driver.meters.controller_queue);
+        let _gone = answer.send(driver.decide(&mut machine, command).await);
+        driver.meters.lap(began, &driver.meters.controller_work);
     }
 }
 

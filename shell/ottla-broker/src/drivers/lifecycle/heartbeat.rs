@@ -79,8 +79,17 @@ impl<E: Env> LifecycleDriver<E> {
             cordoned_log_dirs: self.cordoned_log_dirs(),
             unknown_tagged_fields,
         };
+        let metadata_offset = self.metadata.applied();
+        let was_unfenced = self.is_unfenced();
         let answer = self.channel.call(request, self.answer_max()).await.ok()?;
         self.note_answer();
+        if is_stale(&answer) || answer.error_code == 0 && answer.is_fenced {
+            if was_unfenced && self.is_unfenced() {
+                self.note_fenced(metadata_offset, want_shut_down);
+            }
+        } else if answer.error_code == 0 && self.has_applied_all_metadata() {
+            self.replicas.note_current_roles(self.metadata.applied());
+        }
         if has_hung_disk && answer.error_code == 0 && answer.is_fenced {
             self.clients.set_refusing(true);
         }
@@ -90,13 +99,26 @@ impl<E: Env> LifecycleDriver<E> {
     /// The metadata comes over another connection than the heartbeats. So after a silence, it counts as outdated until a further heartbeat.
     fn note_answer(&self) {
         let was_answered = self.answered_at.lock().is_some();
-        let quorum = self.raft.watch().borrow().clone();
         if was_answered && !self.hears_controller() {
             self.is_catching_up.store(true, Ordering::SeqCst);
-        } else if quorum.leader.is_some() && self.metadata.applied() >= quorum.high_watermark {
+        } else if self.has_applied_all_metadata() {
             self.is_catching_up.store(false, Ordering::SeqCst);
         }
         *self.answered_at.lock() = Some(self.env.now());
+    }
+
+    fn has_applied_all_metadata(&self) -> bool {
+        let quorum = self.raft.watch().borrow().clone();
+        quorum.leader.is_some() && self.metadata.applied() >= quorum.high_watermark
+    }
+
+    /// Ends this broker's acknowledgements at once. The metadata would end them too, but it may arrive much later.
+    fn note_fenced(&self, metadata_offset: i64, is_leaving: bool) {
+        if self.replicas.note_fenced(metadata_offset) && !is_leaving {
+            tracing::info!(
+                "the controller has fenced this broker, so it takes no more records for the replicated partitions that it led"
+            );
+        }
     }
 
     /// Whether this broker would know if other brokers had taken over its partitions.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::ClientOptions;
-use ottla_config::BrokerConfig;
-use ottla_env::Env;
+use ottla_config::{BrokerConfig, HostPort};
+use ottla_env::{Env, lookup};
 use ottla_protocol::messages::DescribeClusterRequest;
 
 use super::LifecycleDriver;
@@ -22,6 +22,10 @@ const CONTROLLERS: i8 = 2;
 
 /// Runs until the node stops.
 pub(super) async fn run<E: Env>(driver: Arc<LifecycleDriver<E>>) {
+    // This node needs the other controllers only after a failover, and the name servers may be slow by then.
+    for address in addresses(&driver.config.get()).iter().filter_map(|one| HostPort::parse(one)) {
+        lookup::prefetch(&driver.env, &address.host);
+    }
     let mut view = driver.raft.watch();
     let mut pause = FIRST_PAUSE;
     let mut is_logged = false;

@@ -21,7 +21,7 @@ impl<E: Env> ClientConnection<E> {
         body: Bytes,
         throttle: Option<&mut RequestThrottle>,
     ) -> Result<EncodedResponse, ConnectionEnd> {
-        let body = self.take_turn(body).await?;
+        let body = self.begin_in_order(body).await?;
         let ClientConnection { node, context, socket, phase, limits, shares, .. } = self;
         let connection = shares.get_or_insert_with(|| Box::new(node.queues.connection())).number;
         let node = &**node;

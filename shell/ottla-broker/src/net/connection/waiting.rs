@@ -1,5 +1,8 @@
 //! The waits of a connection: for the client, for committed records, for deadlines, and for the node's shutdown.
 
+use std::time::Duration;
+
+use ottla_client::wait_report::WaitCause;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 use tokio::sync::Notify;
@@ -19,11 +22,9 @@ impl<E: Env> ClientConnection<E> {
     pub(super) async fn acknowledge_and_wait(&mut self) -> Result<(), ConnectionEnd> {
         let was_full = !self.has_room();
         self.commit().await;
-        self.acknowledge()?;
         // Send before the wait, so that the wait can begin at once. Otherwise each burst of responses would take two loop
         // iterations.
-        let sent = self.socket.send().map_err(ConnectionEnd::Io)?;
-        self.note(Moved { received: 0, sent });
+        self.acknowledge_and_send()?;
         // Requests that the limits have held back are already in the buffer, so the socket will not become readable for them.
         if was_full && self.may_serve() && self.socket.is_mid_frame() {
             return Ok(());
@@ -59,6 +60,14 @@ impl<E: Env> ClientConnection<E> {
             }
             () = reached(phase, NodePhase::Closing), if draining => return Err(ConnectionEnd::Stopping),
         }
+        Ok(())
+    }
+
+    /// Answers the Produce requests whose records are committed, and sends what the socket takes.
+    pub(super) fn acknowledge_and_send(&mut self) -> Result<(), ConnectionEnd> {
+        self.acknowledge()?;
+        let sent = self.socket.send().map_err(ConnectionEnd::Io)?;
+        self.note(Moved { received: 0, sent });
         Ok(())
     }
 
@@ -159,7 +168,15 @@ impl<E: Env> ClientConnection<E> {
             && self.muted_until.is_none()
     }
 
+    /// Leaves the connection unread for some time.
+    pub(super) fn mute(&mut self, duration: Duration, cause: WaitCause) {
+        self.muted_until = Some(self.node.env.now() + duration);
+        self.socket.meter.set_muted(Some(cause));
+        self.socket.release_memory();
+    }
+
     fn note(&mut self, moved: Moved) {
+        self.note_unread(moved.sent);
         if moved.received + moved.sent > 0 {
             self.active_at = self.node.env.now();
             if let Some((_, bytes)) = &mut self.hoarding {
@@ -188,6 +205,9 @@ impl<E: Env> ClientConnection<E> {
         if let Some(until) = self.muted_until {
             next = next.min(until);
         }
+        if let Some(unread) = &self.unread {
+            next = next.min(unread.check_at);
+        }
         match self.unacknowledged.front() {
             Some(oldest) => next.min(oldest.deadline),
             None => next,
@@ -208,12 +228,13 @@ impl<E: Env> ClientConnection<E> {
             return Err(ConnectionEnd::Idle);
         }
         if self.muted_until.take_if(|until| *until <= now).is_some() {
-            self.socket.meter.set_muted(false);
+            self.socket.meter.set_muted(None);
             self.active_at = now;
         }
         if self.is_stalled(now) {
             return Err(ConnectionEnd::Stalled);
         }
+        self.check_unread(now)?;
         self.checked_at = now;
         self.alarm_at = self.next_deadline();
         assert!(self.alarm_at > now, "all overdue requests are answered");
@@ -234,7 +255,11 @@ impl<E: Env> ClientConnection<E> {
 }
 
 /// Waits for progress of the oldest Produce request: first for this node's disk, then for other replicas.
-async fn progress_of<E: Env>(node: &Node<E>, oldest: Option<&Unacknowledged>, replicated: &Notify) {
+async fn progress_of<E: Env>(
+    node: &Node<E>,
+    oldest: Option<&Unacknowledged<E>>,
+    replicated: &Notify,
+) {
     let Some(oldest) = oldest else { return };
     // The caller checks whether the records are durable or lost.
     let _ended = node.data_dirs.wait_durable(&oldest.mark).await;

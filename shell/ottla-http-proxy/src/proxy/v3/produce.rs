@@ -59,7 +59,7 @@ pub(super) async fn serve(state: Arc<ProxyState>, call: HttpCall) -> HttpResult<
     let (has_client, client_is_gone) = oneshot::channel::<()>();
     let waiting = Arc::clone(&answers);
     // Use a separate task, because the connection does not poll a response that its client does not read.
-    drop(node.env.spawn("http records", async move {
+    drop(node.env.spawn_for_client("http records", async move {
         tokio::select! {
             biased;
             _gone = client_is_gone => {}

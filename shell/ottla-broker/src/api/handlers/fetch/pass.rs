@@ -18,6 +18,7 @@ use crate::log::{
     ColdRead, ColdRecords, FileRun, LogGap, Offsets, ReadError, ReadOptions, ReadView, Sendable,
     Slices, WorkPiece,
 };
+use crate::memory_account::MemoryCharge;
 use crate::meters::AwaitedThing;
 use crate::node::Node;
 
@@ -32,16 +33,51 @@ pub(super) struct FetchPass<F> {
     /// Milliseconds until a throttled follower may get more records (KIP-73).
     pub(super) throttled_for: Option<i64>,
     /// Index of the partition that the next fetch reads first, so that every partition is served even if responses are full.
+    /// It is the first one whose records did not fit: only the first partition with records may exceed its limit (KIP-74), so a
+    /// large batch would otherwise wait until no other partition has any.
     pub(super) next_start: usize,
     pub(super) tier: TierPass,
+    /// The records that are in memory. `None` until there are some.
+    memory: Option<MemoryCharge>,
 }
 
 impl<F> FetchPass<F> {
     /// The results that the next pass may reuse. The records are dropped, because it reads them again.
     pub(super) fn without_records(mut self) -> Vec<FetchedPartition<F>> {
-        self.fetched.retain(|fetched| fetched.bytes == 0);
+        self.drop_records();
         self.fetched
     }
+
+    /// Frees the records before a wait. Another pass must follow.
+    pub(super) fn drop_records(&mut self) {
+        self.fetched.retain(|fetched| fetched.bytes == 0);
+        self.memory = None;
+    }
+
+    /// The limits for the next partition, from which the client wants at most `max_bytes` below the offset `upper`.
+    fn next_limits<E: Env>(
+        &self,
+        node: &Node<E>,
+        params: &FetchParams,
+        max_bytes: i32,
+        upper: i64,
+    ) -> PartitionReadLimits {
+        let left = params.max_bytes.saturating_sub(self.bytes);
+        let max_bytes = usize::try_from(max_bytes).unwrap_or(0).min(left);
+        let options = ReadOptions { max_bytes, min_one_batch: self.bytes == 0, upper };
+        // Followers are few, they read at once, and producers wait for them.
+        let memory_bytes = match params.follower() {
+            Some(_) => usize::MAX,
+            None => node.response_memory.room(self.memory.as_ref().map_or(0, MemoryCharge::bytes)),
+        };
+        PartitionReadLimits { options, memory_bytes }
+    }
+}
+
+struct PartitionReadLimits {
+    options: ReadOptions,
+    /// Further records come from files, or with the next fetch.
+    memory_bytes: usize,
 }
 
 /// Reads all partitions of a request, within its limits. The partitions that are still idle keep their results from the `previous`
@@ -63,12 +99,14 @@ pub(super) async fn read<E: Env>(
         throttled_for: None,
         next_start: start,
         tier: TierPass::default(),
+        memory: None,
     };
     if !is_incremental {
         pass.fetched.reserve(count);
     }
     let mut tier = TierReads::new(params.max_bytes);
     let mut previous = previous.into_iter();
+    let mut first_omitted = None;
     for at in (start..count).chain(0..start) {
         let has_previous = previous.as_slice().first().is_some_and(|fetched| fetched.place == at);
         let previous = if has_previous { previous.next() } else { None };
@@ -83,14 +121,9 @@ pub(super) async fn read<E: Env>(
         let mut fetched = FetchedPartition::empty(key);
         let outcome = match check_partition(node, params, key, cached, &mut fetched) {
             Ok(CheckedPartition::Visible(visible)) => {
-                let left = params.max_bytes.saturating_sub(pass.bytes);
-                let options = ReadOptions {
-                    max_bytes: usize::try_from(cached.max_bytes).unwrap_or(0).min(left),
-                    min_one_batch: pass.bytes == 0,
-                    upper: visible.upper,
-                };
+                let limits = pass.next_limits(node, params, cached.max_bytes, visible.upper);
                 let from = cached.fetch_offset;
-                read_records(node, params, &visible, from, &options, &mut tier, &mut fetched).await
+                read_records(node, params, &visible, from, &limits, &mut tier, &mut fetched).await
             }
             Ok(CheckedPartition::Idle(mark)) => {
                 cached.idle = Some(mark);
@@ -113,11 +146,18 @@ pub(super) async fn read<E: Env>(
             || (params.informs_follower && has_committed(&fetched, cached));
         if fetched.bytes > 0 {
             pass.next_start = (at + 1) % count;
+            if let FetchedBytes::Memory(_) = fetched.records {
+                let memory = pass.memory.get_or_insert_with(|| node.response_memory.charge());
+                memory.set(memory.bytes() + fetched.bytes);
+            }
+        } else if fetched.has_backlog && pass.bytes > 0 {
+            first_omitted.get_or_insert(at);
         }
         if !is_incremental || must_respond(&fetched, cached) {
             pass.fetched.push(fetched);
         }
     }
+    pass.next_start = first_omitted.unwrap_or(pass.next_start);
     pass.tier = tier.admit();
     pass
 }
@@ -175,16 +215,24 @@ async fn read_records<E: Env>(
     params: &FetchParams,
     Visible { partition, view, .. }: &Visible<E>,
     fetch_offset: i64,
-    options: &ReadOptions,
+    limits: &PartitionReadLimits,
     tier: &mut TierReads<E>,
     fetched: &mut FetchedPartition<FileOf<E>>,
 ) -> Result<(), ErrorCode> {
     let local_from = match fetch_offset < view.offsets.local_log_start_offset.get() {
-        true => tier.read(partition, fetch_offset, options, fetched)?,
+        true => {
+            let max_bytes = limits.options.max_bytes.min(limits.memory_bytes);
+            tier.read(
+                partition,
+                fetch_offset,
+                &ReadOptions { max_bytes, ..limits.options },
+                fetched,
+            )?
+        }
         false => Some(fetch_offset),
     };
     if let Some(from) = local_from {
-        read_local(node, params, partition, view, from, options, fetched).await?;
+        read_local(node, params, partition, view, from, limits, fetched).await?;
     }
     if fetched.bytes > 0 {
         params.assert_may_see(fetched.next_offset, &view.offsets);
@@ -231,10 +279,10 @@ async fn read_local<E: Env>(
     partition: &HostedPartition<E>,
     view: &ReadView,
     from: i64,
-    options: &ReadOptions,
+    PartitionReadLimits { options, memory_bytes }: &PartitionReadLimits,
     fetched: &mut FetchedPartition<FileOf<E>>,
 ) -> Result<(), ErrorCode> {
-    let run = match partition.log.read_for_sending(from, options) {
+    let run = match partition.log.read_for_sending_within(from, options, *memory_bytes) {
         Ok(Sendable::Hot(slices)) => Ok(PartitionRead::of(slices)),
         Ok(Sendable::Warm(run)) => Ok(PartitionRead::in_file(run)),
         Ok(Sendable::Cold(cold)) => {

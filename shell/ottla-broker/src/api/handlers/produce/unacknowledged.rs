@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use ottla_client::wait_report::WaitCause;
-use ottla_env::MonoTime;
+use ottla_env::{Env, MonoTime};
 use ottla_protocol::messages::ProduceResponse;
 use ottla_protocol::{Encoder, ErrorCode};
 use ottla_replica_manager::Ticket;
 
-use super::{NONE, failure};
+use super::{EarlyAppends, NONE, failure};
 use crate::api::answer::{Envelope, RequestError};
 use crate::log::WalPositions;
 use crate::meters::{AwaitedThing, NodeMeters};
@@ -22,15 +22,16 @@ pub(crate) struct ReplicaWait {
 
 /// A request whose records are appended and not yet committed. It is answered when the write-ahead logs of this node are durable up
 /// to the positions in `mark`, and `awaited` is done.
-pub(crate) struct Unacknowledged {
+pub(crate) struct Unacknowledged<E: Env> {
     pub(crate) mark: WalPositions,
     pub(crate) deadline: MonoTime,
     pub(super) envelope: Envelope,
     pub(super) response: ProduceResponse,
     pub(super) awaited: Option<ReplicaWait>,
+    pub(super) early: EarlyAppends<E>,
 }
 
-impl Unacknowledged {
+impl<E: Env> Unacknowledged<E> {
     /// Whether the wait for other replicas is over, with or without success.
     pub(crate) fn is_replicated(&self) -> bool {
         self.awaited.as_ref().is_none_or(|awaited| awaited.ticket.is_done())
@@ -76,6 +77,14 @@ impl Unacknowledged {
                     {
                         *answered = failure(answered.index, error, NONE, None);
                     }
+                }
+            }
+        } else {
+            for early in &self.early {
+                if let Err(deposed) = early.partition.confirm_early_ack(early.epoch, early.offset) {
+                    let (topic_at, at) = early.place;
+                    let answered = &mut self.response.responses[topic_at].partition_responses[at];
+                    *answered = failure(answered.index, deposed, NONE, None);
                 }
             }
         }

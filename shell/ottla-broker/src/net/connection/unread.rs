@@ -1,0 +1,71 @@
+//! Limits the harm of responses that a client leaves unread (ADR 69).
+//!
+//! Java's consumer fetches ahead, and does not touch its socket while the application works. That is normal, and may last for
+//! minutes. So such a connection is closed only if other clients need its memory, or if it keeps a deleted segment on the disk.
+
+use std::time::Duration;
+
+use ottla_env::{Env, MonoTime};
+
+use super::{ClientConnection, ConnectionEnd, STALL_BYTES, STALL_MAX};
+
+/// The reason why a connection with unread responses is closed.
+#[derive(Debug)]
+pub(crate) enum UnreadHarm {
+    Memory,
+    DeletedFile,
+}
+
+/// The state of a connection whose socket has not taken all responses.
+pub(super) struct UnreadResponses {
+    pub(super) check_at: MonoTime,
+    /// The time since which the socket has taken less than [`STALL_BYTES`].
+    stalled_since: MonoTime,
+    sent_bytes: usize,
+}
+
+impl<E: Env> ClientConnection<E> {
+    /// Call after each attempt to send.
+    pub(super) fn note_unread(&mut self, sent_bytes: usize) {
+        if self.socket.outgoing.is_empty() {
+            self.unread = None;
+            return;
+        }
+        let now = self.node.env.now();
+        let new = UnreadResponses { check_at: now + STALL_MAX, stalled_since: now, sent_bytes: 0 };
+        let unread = self.unread.get_or_insert(new);
+        if !self.socket.outgoing.is_detached() {
+            unread.check_at = unread.check_at.min(now + SHARED_MAX);
+        }
+        unread.sent_bytes += sent_bytes;
+        if unread.sent_bytes >= STALL_BYTES {
+            unread.stalled_since = now;
+            unread.sent_bytes = 0;
+        }
+    }
+
+    pub(super) fn check_unread(&mut self, now: MonoTime) -> Result<(), ConnectionEnd> {
+        let Some(unread) = self.unread.as_mut().filter(|unread| unread.check_at <= now) else {
+            return Ok(());
+        };
+        unread.check_at = now + STALL_MAX;
+        let stalled_for = now.since(unread.stalled_since);
+        let outgoing = &mut self.socket.outgoing;
+        if stalled_for >= STALL_MAX
+            && outgoing.memory_bytes() > STALL_BYTES
+            && self.node.response_memory.is_exceeded()
+        {
+            return Err(ConnectionEnd::Unread(UnreadHarm::Memory));
+        }
+        if stalled_for >= DELETED_STALL_MAX && outgoing.has_deleted_file() {
+            return Err(ConnectionEnd::Unread(UnreadHarm::DeletedFile));
+        }
+        outgoing.detach();
+        Ok(())
+    }
+}
+
+/// The longest time for which an unsent response shares the buffers of the log.
+const SHARED_MAX: Duration = Duration::from_millis(200);
+/// A consumer that pauses for less than this keeps its connection, also on a topic whose segments are often replaced.
+const DELETED_STALL_MAX: Duration = Duration::from_secs(15);

@@ -1,0 +1,75 @@
+//! Tests acks=1 on a leader that loses its leadership. The scenario `overload` of the simulator has more cases.
+
+use ottla_protocol::messages::{ProduceRequest, UnregisterBrokerRequest};
+use ottla_protocol::records::BatchOptions;
+
+use super::most_data::{client_of, index_of, until, write};
+use super::*;
+use crate::world::{batch, produce_request};
+
+const ROLES: [&str; 3] = ["controller", "broker", "broker"];
+const DEPOSED: i32 = 2;
+const SUCCESSOR: i32 = 3;
+
+async fn start(cluster: &Cluster) -> Vec<Node<SimEnv>> {
+    let nodes = cluster.start().await;
+    let mut request = create_request("t", -1, -1);
+    let broker_ids = vec![DEPOSED, SUCCESSOR];
+    request.topics[0].assignments =
+        vec![CreatableReplicaAssignment { broker_ids, ..Default::default() }];
+    assert_eq!(client_of(cluster, SUCCESSOR).await.call(7, &request).await.topics[0].error_code, 0);
+    until(cluster, DEPOSED, DEPOSED, 2).await;
+    assert_eq!(write(cluster, DEPOSED).await, 0);
+    nodes
+}
+
+/// Sends three records with acks=1, and returns the error code.
+async fn write_early(cluster: &Cluster, id: i32) -> i16 {
+    let records = batch(BatchOptions::default(), &["a", "b", "c"]);
+    let request = ProduceRequest { acks: 1, timeout_ms: 60_000, ..produce_request("t", records) };
+    let response = client_of(cluster, id).await.call(9, &request).await;
+    response.responses[0].partition_responses[0].error_code
+}
+
+#[test]
+fn a_truncation_of_acknowledged_records_is_counted() {
+    Cluster::new(1, &ROLES).run(async |cluster| {
+        let nodes = start(cluster).await;
+        let [controller, deposed, successor] = [0, 1, 2].map(|at| cluster.machines[at].name());
+        cluster.sim.cut(deposed, controller);
+        cluster.sim.cut(deposed, successor);
+        until(cluster, SUCCESSOR, SUCCESSOR, 1).await;
+        assert_eq!(write_early(cluster, DEPOSED).await, 0, "nobody has told it");
+        cluster.sim.heal(deposed, controller);
+        cluster.sim.heal(deposed, successor);
+        until(cluster, SUCCESSOR, SUCCESSOR, 2).await;
+        for (id, lost) in [(DEPOSED, 3.0), (SUCCESSOR, 0.0)] {
+            let node = &nodes[index_of(id)];
+            assert_eq!(node.metric("ottla_truncated_acknowledged_records_total").await, lost);
+            assert_eq!(node.metric("ottla_truncated_records_total").await, lost);
+        }
+    });
+}
+
+#[test]
+fn the_answer_to_a_heartbeat_ends_the_acknowledgements_before_the_metadata_does() {
+    Cluster::new(2, &ROLES).run(async |cluster| {
+        let _nodes = start(cluster).await;
+        // The records are synced first, and the metadata that deposes the leader after them.
+        let disk = cluster.sim.disk(cluster.machines[index_of(DEPOSED)].name());
+        disk.set_latency(Duration::from_secs(4), Duration::from_secs(4));
+        let unregister = async {
+            cluster.sim.sleep(Duration::from_millis(100)).await;
+            let request = UnregisterBrokerRequest { broker_id: DEPOSED, ..Default::default() };
+            client_of(cluster, SUCCESSOR).await.call(0, &request).await.error_code
+        };
+        let codes = tokio::join!(biased; write_early(cluster, DEPOSED), unregister);
+        assert_eq!(codes, (ErrorCode::NotLeaderOrFollower.code(), 0));
+
+        disk.set_latency(Duration::ZERO, Duration::from_millis(1));
+        until(cluster, SUCCESSOR, SUCCESSOR, 2).await;
+        cluster.kill(index_of(SUCCESSOR));
+        until(cluster, DEPOSED, DEPOSED, 1).await;
+        assert_eq!(write_early(cluster, DEPOSED).await, 0);
+    });
+}

@@ -1,0 +1,174 @@
+//! Tests that clients which wait, lag or stop reading stay within the budget, and delay nobody else. The time is simulated.
+
+use std::time::Duration;
+
+use ottla_env::Env;
+use ottla_env::sim::SimEnv;
+use ottla_protocol::messages::fetch_request::FetchPartition;
+use ottla_protocol::messages::{DeleteTopicsRequest, FetchRequest};
+use ottla_protocol::records::BatchOptions;
+
+use crate::cluster::create_request;
+use crate::fetch;
+use crate::world::{Client, Node, Place, batch, on_sim, produce_request};
+
+const BUDGET: [(&str, &str); 1] = [("ottla.memory.budget", "16777216")];
+const QUARTER: f64 = (4 << 20) as f64;
+const RESPONSES: &str = "ottla_memory_bytes{purpose=\"responses\"}";
+
+async fn start(place: &Place<SimEnv>, partitions: i32) -> Node<SimEnv> {
+    let node = place.start(&BUDGET).await;
+    let created = node.connect().await.call(7, &create_request("t", partitions, 1)).await;
+    assert_eq!(created.topics[0].error_code, 0);
+    node
+}
+
+async fn write(node: &Node<SimEnv>, topic: &str, partition: i32, bytes: usize) {
+    let mut request = produce_request(topic, batch(BatchOptions::default(), &[&"x".repeat(bytes)]));
+    request.topic_data[0].partition_data[0].index = partition;
+    let response = node.connect().await.call(9, &request).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+fn fetch_of(partitions: i32, partition_max_bytes: i32) -> FetchRequest {
+    let mut request = fetch::request("t", 0);
+    let first = request.topics[0].partitions[0].clone();
+    let asked = |partition| FetchPartition { partition, partition_max_bytes, ..first.clone() };
+    request.topics[0].partitions = (0..partitions).map(asked).collect();
+    request
+}
+
+/// Clients that have each sent `request`, and read nothing.
+async fn post_from(
+    node: &Node<SimEnv>,
+    count: usize,
+    request: &FetchRequest,
+) -> Vec<Client<SimEnv>> {
+    let mut clients = Vec::new();
+    for _ in 0..count {
+        let mut client = node.connect().await;
+        client.post(12, request).await;
+        clients.push(client);
+    }
+    clients
+}
+
+async fn count_closed(clients: Vec<Client<SimEnv>>) -> usize {
+    let mut closed = 0;
+    for mut client in clients {
+        closed += usize::from(client.frame().await.is_none());
+    }
+    closed
+}
+
+#[test]
+fn waiting_fetches_delay_no_producer() {
+    on_sim(async |place| {
+        let node = start(&place, 150).await;
+        node.create_topic("other", &[]).await;
+        let request = FetchRequest { max_wait_ms: 600_000, ..fetch_of(150, 1000) };
+        let _waiting = post_from(&node, 100, &request).await;
+        let began = node.env.now();
+        for bytes in [10, 10_000, 900_000] {
+            write(&node, "other", 0, bytes).await;
+        }
+        assert!(node.env.now().since(began) < Duration::from_secs(1));
+        let held = node.metric("ottla_memory_bytes{purpose=\"waiting_fetches\"}").await;
+        assert!((QUARTER / 2.0..=QUARTER).contains(&held), "{held}");
+    });
+}
+
+#[test]
+fn large_requests_that_fill_the_budget_delay_no_small_one() {
+    on_sim(async |place| {
+        let node = start(&place, 1).await;
+        let mut uploaders = Vec::new();
+        for _ in 0..40 {
+            let mut client = node.connect().await;
+            client.send(&[&250_000_i32.to_be_bytes()[..], &[0; 60_000]].concat()).await;
+            node.env.sleep(Duration::from_millis(5)).await;
+            client.send(&[0; 100]).await;
+            uploaders.push(client);
+        }
+        assert!(node.metric("ottla_memory_bytes{purpose=\"requests\"}").await > QUARTER * 0.8);
+        let began = node.env.now();
+        write(&node, "t", 0, 1000).await;
+        assert!(node.env.now().since(began) < Duration::from_secs(1));
+    });
+}
+
+#[test]
+fn consumers_that_do_not_read_stay_within_their_allowance_and_keep_their_connections() {
+    on_sim(async |place| {
+        let node = start(&place, 1).await;
+        for _ in 0..60 {
+            write(&node, "t", 0, 15_000).await;
+        }
+        let busy = post_from(&node, 30, &fetch_of(1, 1 << 20)).await;
+        node.env.sleep(Duration::from_secs(120)).await;
+        let held = node.metric(RESPONSES).await;
+        assert!((QUARTER / 4.0..=QUARTER).contains(&held), "{held}");
+        assert_eq!(fetch::fetch_all(&node, "t").await.len(), 60);
+        assert_eq!(count_closed(busy).await, 0);
+        assert_eq!(node.metric(RESPONSES).await, 0.0);
+    });
+}
+
+#[test]
+fn beyond_the_allowance_only_as_many_unread_responses_are_dropped_as_exceed_it() {
+    on_sim(async |place| {
+        let node = start(&place, 1).await;
+        // These fetches get the batch before any segment has it.
+        let request = FetchRequest { max_wait_ms: 10_000, ..fetch_of(1, 1 << 20) };
+        let busy = post_from(&node, 400, &request).await;
+        write(&node, "t", 0, 100_000).await;
+        node.env.sleep(Duration::from_secs(15)).await;
+        let held = node.metric(RESPONSES).await;
+        assert!((QUARTER * 0.9..=QUARTER).contains(&held), "{held}");
+        assert!((1..400).contains(&count_closed(busy).await));
+    });
+}
+
+#[test]
+fn an_unread_response_does_not_keep_a_deleted_segment() {
+    on_sim(async |place| {
+        let node = start(&place, 1).await;
+        write(&node, "t", 0, 900_000).await;
+        node.broker.shutdown().await;
+        let node = place.start(&BUDGET).await;
+        let mut busy = post_from(&node, 2, &fetch_of(1, 1 << 20)).await;
+        node.env.sleep(Duration::from_secs(60)).await;
+        assert_eq!(count_closed(busy.split_off(1)).await, 0);
+        let delete = DeleteTopicsRequest {
+            topic_names: vec!["t".into()],
+            timeout_ms: 5000,
+            ..Default::default()
+        };
+        assert_eq!(node.connect().await.call(5, &delete).await.responses[0].error_code, 0);
+        node.env.sleep(Duration::from_secs(120)).await;
+        assert_eq!(count_closed(busy).await, 1);
+    });
+}
+
+#[test]
+fn a_batch_above_the_limit_of_its_partition_is_not_starved_by_a_backlog_in_others() {
+    on_sim(async |place| {
+        let node = start(&place, 3).await;
+        for (partition, bytes) in [(0, 500), (1, 5000), (2, 500)] {
+            write(&node, "t", partition, bytes).await;
+        }
+        let mut consumer = node.connect().await;
+        // The consumer never advances, so the other partitions always have records.
+        let mut request = FetchRequest { session_epoch: 0, ..fetch_of(3, 1000) };
+        let mut served = Vec::new();
+        for _ in 0..3 {
+            let response = consumer.call(12, &request).await;
+            request.session_id = response.session_id;
+            request.session_epoch += 1;
+            let partitions = response.responses[0].partitions.iter();
+            let filled = partitions.filter(|one| !one.records.as_ref().unwrap().is_empty());
+            served.push(Vec::from_iter(filled.map(|one| one.partition_index)));
+        }
+        assert_eq!(served, [vec![0, 2], vec![0, 2], vec![1, 2, 0]]);
+    });
+}
