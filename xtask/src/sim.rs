@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use harness::OwnedChild;
 
 /// A scenario: its name, its arguments, and its share of the time.
-const SCENARIOS: [(&str, &[&str], u64); 23] = [
+const SCENARIOS: [(&str, &[&str], u64); 24] = [
     ("quorum", &["--height", "quorum"], 2),
     ("partition", &["--height", "partition"], 2),
     ("controller", &["--height", "controller"], 1),
@@ -32,6 +32,7 @@ const SCENARIOS: [(&str, &[&str], u64); 23] = [
     ("balance", &["--height", "balance"], 2),
     ("unequal", &["--height", "unequal"], 2),
     ("stops", &["--height", "stops"], 2),
+    ("overload", &["--height", "overload"], 1),
     ("log-life", &["--height", "log-life"], 1),
     ("group-life", &["--height", "group-life"], 1),
     ("broker", &["--height", "broker"], 1),

@@ -28,6 +28,7 @@ const USAGE: &str =
               balance: clusters with the balancer on, in which a broker joins, one dies and a disk fills;
               unequal: the same with unequal disks and links, retention, bursts, and racks that are set one by one;
               stops: rolling restarts and full stops, under a producer with acks=1;
+              overload: nodes that their clients starve, and slow lookups;
               quorum, partition, controller: state machines alone; broker: one broker with power cuts;
               log, log-life: the log alone; group-life: one shard of consumer groups alone
   --nodes N   number of nodes for swarm, transactions, consumers, compaction, queues, operator and tier (1)
@@ -204,6 +205,7 @@ fn scenario(word: &str) -> Result<Scenario, String> {
         "balance" => Ok(Scenario::Balance),
         "unequal" => Ok(Scenario::Unequal),
         "stops" => Ok(Scenario::Stops),
+        "overload" => Ok(Scenario::Overload),
         "swarm" => Ok(Scenario::Swarm(1)),
         "transactions" => Ok(Scenario::Transactions(1)),
         "consumers" => Ok(Scenario::Consumers(1)),
@@ -213,7 +215,7 @@ fn scenario(word: &str) -> Result<Scenario, String> {
         "tier" => Ok(Scenario::Tier(1)),
         _ => Err(format!(
             "--height is swarm, transactions, consumers, compaction, queues, operator, tier, balance, unequal, \
-             stops, quorum, partition, controller, broker, log, log-life or group-life, not {word}"
+             stops, overload, quorum, partition, controller, broker, log, log-life or group-life, not {word}"
         )),
     }
 }

@@ -7,8 +7,8 @@ use crate::checkers::Violation;
 use crate::node::Flush;
 use crate::scenarios::swarm::{Focus, TierCounts};
 use crate::scenarios::{
-    ScenarioReport, balance, controller, group_life, log_life, log_power_cut, partition, power_cut,
-    quorum, stops, swarm,
+    ScenarioReport, balance, controller, group_life, log_life, log_power_cut, overload, partition,
+    power_cut, quorum, stops, swarm,
 };
 
 /// The scenario to simulate, which may cover only a part of the system. It is chosen with `--height`.
@@ -48,6 +48,8 @@ pub enum Scenario {
     Unequal,
     /// A cluster whose nodes are stopped cleanly and started again, under a producer with acks=1.
     Stops,
+    /// A cluster whose nodes are starved by their clients, and whose lookups are slow.
+    Overload,
 }
 
 impl Scenario {
@@ -63,6 +65,7 @@ impl Scenario {
             Scenario::Balance => "balance".to_owned(),
             Scenario::Unequal => "unequal".to_owned(),
             Scenario::Stops => "stops".to_owned(),
+            Scenario::Overload => "overload".to_owned(),
             Scenario::Swarm(nodes) => format!("swarm --nodes {nodes}"),
             Scenario::Transactions(nodes) => format!("transactions --nodes {nodes}"),
             Scenario::Compaction(nodes) => format!("compaction --nodes {nodes}"),
@@ -148,6 +151,7 @@ fn run_one(seed: u64, plan: &RunPlan) -> ScenarioReport {
         Scenario::Balance => balance::run(seed, plan.flush),
         Scenario::Unequal => balance::run_unequal(seed, plan.flush),
         Scenario::Stops => stops::run(seed, plan.flush),
+        Scenario::Overload => overload::run(seed, plan.flush),
         Scenario::Swarm(nodes) => swarm(nodes, Focus::Records),
         Scenario::Transactions(nodes) => swarm(nodes, Focus::Transactions),
         Scenario::Consumers(nodes) => swarm(nodes, Focus::Consumers),

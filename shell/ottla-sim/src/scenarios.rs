@@ -6,6 +6,7 @@ pub mod controller;
 pub mod group_life;
 pub mod log_life;
 pub mod log_power_cut;
+pub mod overload;
 pub mod partition;
 pub mod power_cut;
 pub mod quorum;

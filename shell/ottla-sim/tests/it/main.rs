@@ -8,6 +8,7 @@ mod log;
 mod queues;
 mod scripted_log;
 mod scripted_node;
+mod overload;
 mod stops;
 mod swarm;
 mod tier;
