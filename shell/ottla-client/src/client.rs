@@ -538,7 +538,7 @@ impl<E: Env> Client<E> {
         match dialer {
             Some(dial) => dial(broker.map(|id| (id, address.to_owned()))).await,
             None => {
-                let peer = ResolvedPeer::look_up(env, address).await?;
+                let peer = ResolvedPeer::for_client(env, address, options.connect_timeout).await?;
                 Connection::open_untimed(env, &peer, options, security).await
             }
         }

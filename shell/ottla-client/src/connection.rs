@@ -73,7 +73,7 @@ const NODE_LOGIN_MAX: Duration = Duration::from_secs(10);
 
 impl<E: Env> Connection<E> {
     /// Connects and asks the peer for its versions. Of the options it uses the client id, the time limits and
-    /// `topics_by_id`. The lookup of the host name does not count towards those limits.
+    /// `topics_by_id`. The lookup of the host name and the connection may each take `connect_timeout`.
     ///
     /// # Errors
     /// If no connection can be opened in time, or the peer has no version in common with this client.
@@ -105,7 +105,7 @@ impl<E: Env> Connection<E> {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
-        let peer = ResolvedPeer::look_up(env, address).await?;
+        let peer = ResolvedPeer::for_client(env, address, options.connect_timeout).await?;
         let limit = options.connect_timeout;
         let opened = env.timeout(limit, Self::open_untimed(env, &peer, options, security));
         opened.await.unwrap_or_else(|_| Err(no_answer(address, limit)))
@@ -123,7 +123,7 @@ impl<E: Env> Connection<E> {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
-        let peer = ResolvedPeer::look_up(env, address).await?;
+        let peer = ResolvedPeer::for_node(env, address).await?;
         let limit = options.connect_timeout;
         let opened = env.timeout(limit, Self::open_without_login(env, &peer, options, security));
         let connection = opened.await.unwrap_or_else(|_| Err(no_answer(address, limit)))?;

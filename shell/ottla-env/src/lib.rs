@@ -34,9 +34,9 @@ pub mod store;
 
 pub mod buffer;
 
-pub mod probe;
-
 pub mod lookup;
+
+pub mod probe;
 
 mod warning_pause;
 

@@ -6,9 +6,9 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use crate::Env;
+use crate::{Env, lookup};
 
-/// Time limit for a name lookup and for each connection attempt.
+/// Time limit for each connection attempt.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// Time limit to resolve this machine's name.
 const RESOLVE_MAX: Duration = Duration::from_secs(2);
@@ -25,8 +25,9 @@ pub enum ProbeResult {
 
 /// Tries all addresses of the listener's host. One that accepts is enough.
 pub async fn probe<E: Env>(env: &E, host: &str, port: u16) -> ProbeResult {
-    let found = env.timeout(CONNECT_MAX, env.resolve(host, port)).await;
-    let Ok(Ok(addresses)) = found else { return ProbeResult::Unknown };
+    let Some(addresses) = lookup::prompt(env, host, port).await else {
+        return ProbeResult::Unknown;
+    };
     let mut seen = ProbeResult::Refused;
     for address in &addresses {
         match env.timeout(CONNECT_MAX, env.connect(*address)).await {

@@ -7,9 +7,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// A task that serves a client should yield once it has run for this long. See [`crate::Env::spawn_for_client`].
-pub const FULL_TURN: Duration = Duration::from_millis(1);
+pub const FULL_TURN: Duration = Duration::from_millis(2);
 /// Work that cannot yield and may take this long must not run on the threads that serve other clients.
-pub const LONG_TURN: Duration = Duration::from_millis(4);
+pub const LONG_TURN: Duration = Duration::from_millis(5);
 
 /// The body of a task. With the box, the executor's code is compiled once, not once for each call of `spawn`.
 pub(crate) type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -24,7 +24,6 @@ use tokio::io::{
 use tokio::sync::Notify;
 
 use crate::dispatch::HttpDispatcher;
-use crate::monitoring::is_health_check;
 use crate::peer::HttpPeer;
 use crate::slots::ConnectionSlot;
 
@@ -149,7 +148,7 @@ async fn exchange(
         let peer = Arc::clone(peer);
         async move {
             if let Some(other_route) = other_route
-                && !is_health_check(request.method().as_str(), request.uri().path())
+                && !dispatcher.is_health_path(request.uri().path())
             {
                 other_route.notify_one();
                 tokio::task::yield_now().await;

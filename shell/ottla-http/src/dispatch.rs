@@ -44,6 +44,12 @@ pub(crate) struct HttpDispatcher {
 }
 
 impl HttpDispatcher {
+    /// Whether this is the path of a health route, with or without a configured prefix.
+    pub(crate) fn is_health_path(&self, path: &str) -> bool {
+        let path = self.prefixes.strip(path).unwrap_or(path);
+        matches!(path.trim_end_matches('/'), "/healthz" | "/readyz")
+    }
+
     pub(crate) async fn answer(
         &self,
         peer: Arc<HttpPeer>,

@@ -86,12 +86,6 @@ pub fn mirror_routes(mirror: &Arc<OnceLock<MirrorPage>>) -> Vec<HttpRoute> {
     ]
 }
 
-/// Whether a request is for a health route, with or without the prefix of a proxy.
-pub(crate) fn is_health_check(method: &str, path: &str) -> bool {
-    matches!(method, "GET" | "HEAD")
-        && matches!(path.trim_end_matches('/').rsplit('/').next(), Some("healthz" | "readyz"))
-}
-
 fn line(text: &str) -> HttpResult<HttpResponse> {
     Ok(answer::whole(TEXT, format!("{text}\n")))
 }

@@ -11,7 +11,6 @@ use tokio::sync::Notify;
 
 use crate::connection::{self, AcceptedPeer, IDLE_MAX};
 use crate::dispatch::HttpDispatcher;
-use crate::monitoring::is_health_check;
 
 const TASK: &str = "http connection";
 
@@ -27,7 +26,7 @@ pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, mut accepted: Accepte
             () = data_plane.sleep(IDLE_MAX) => return,
         }
     }
-    if !begins_with_health_check(&first) {
+    if !first_path(&first).is_some_and(|path| dispatcher.is_health_path(path)) {
         let Ok(stream) = data_plane.adopt(accepted.stream) else { return };
         accepted.stream = stream;
         data_plane.spawn_for_client(TASK, connection::serve(dispatcher, accepted, None));
@@ -44,30 +43,19 @@ pub(crate) async fn serve(dispatcher: Arc<HttpDispatcher>, mut accepted: Accepte
     }
 }
 
-fn begins_with_health_check(first_bytes: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(first_bytes);
-    let mut words = text.split([' ', '?']);
-    is_health_check(words.next().unwrap_or_default(), words.next().unwrap_or_default())
+/// The path of a connection's first request, without its query.
+fn first_path(first_bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(first_bytes.split(|byte| matches!(byte, b' ' | b'?')).nth(1)?).ok()
 }
 
 #[cfg(test)]
 mod tests {
+    use super::first_path;
+
     #[test]
-    fn only_the_path_of_the_first_request_makes_a_health_check() {
-        for (first_bytes, expected) in [
-            ("GET /healthz HTTP/1.1\r\n", true),
-            ("HEAD /kafka/readyz/?synced=true HTTP/1.0\r\n", true),
-            ("GET /topics/readyz/records HTTP/1.1\r\n", false),
-            ("GET /metrics?from=/healthz HTTP/1.1\r\n", false),
-            ("GET /hea\0\0", false),
-            ("POST /topics/healthz HTTP/1.1\r\n", false),
-            ("", false),
-        ] {
-            assert_eq!(
-                super::begins_with_health_check(first_bytes.as_bytes()),
-                expected,
-                "{first_bytes}"
-            );
-        }
+    fn the_first_path_ends_at_its_query() {
+        assert_eq!(first_path(b"GET /healthz HTTP/1.1\r\n"), Some("/healthz"));
+        assert_eq!(first_path(b"HEAD /kafka/readyz?synced=true HTTP/1.0"), Some("/kafka/readyz"));
+        assert_eq!(first_path(&[0; 8]), None);
     }
 }

@@ -43,17 +43,21 @@ impl PathPrefixes {
         Ok(PathPrefixes { own, advertised })
     }
 
+    /// The rest of `path` after the longest matching prefix.
+    pub(crate) fn strip<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let rests = [&self.own, &self.advertised].map(|prefix| path.strip_prefix(prefix.as_str()));
+        let rests =
+            rests.into_iter().flatten().filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        rests.min_by_key(|rest| rest.len())
+    }
+
     /// Strips the longest matching prefix from the request's path.
     pub(crate) fn remove(&self, head: &mut Parts) {
         if self.own.is_empty() && self.advertised.is_empty() {
             return;
         }
         let arrived = head.uri.path().to_owned();
-        let rests =
-            [&self.own, &self.advertised].map(|prefix| arrived.strip_prefix(prefix.as_str()));
-        let rests =
-            rests.into_iter().flatten().filter(|rest| rest.is_empty() || rest.starts_with('/'));
-        if let Some(rest) = rests.min_by_key(|rest| rest.len()) {
+        if let Some(rest) = self.strip(&arrived) {
             let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
             if let Ok(uri) = format!("{}{query}", if rest.is_empty() { "/" } else { rest }).parse()
             {

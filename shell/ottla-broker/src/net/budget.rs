@@ -13,7 +13,7 @@ use std::time::Duration;
 use ottla_env::Env;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// A larger reservation leaves the limit divided by [`SMALL_PARTS`] free.
+/// A larger request leaves the limit divided by [`SMALL_PARTS`] free.
 const SMALL_BYTES_MAX: usize = 128 << 10;
 const SMALL_PARTS: usize = 8;
 /// The log has a warning if connections still wait this long after one began to, and then none for [`WARNING_PAUSE`].
@@ -45,7 +45,7 @@ impl Budget {
 
     /// An empty reservation. It can grow.
     pub(crate) fn reserve(self: &Arc<Self>) -> Reservation {
-        Reservation { budget: Arc::clone(self), bytes: 0, overdraft: None }
+        Reservation { budget: Arc::clone(self), bytes: 0, request_bytes: 0, overdraft: None }
     }
 
     /// The limit in bytes for all connections together.
@@ -92,9 +92,9 @@ impl Budget {
         }
     }
 
-    /// Takes `bytes` more for a reservation that has `held_bytes`.
-    fn try_take(&self, bytes: usize, held_bytes: usize) -> bool {
-        let kept = if held_bytes + bytes > SMALL_BYTES_MAX { self.limit / SMALL_PARTS } else { 0 };
+    /// Takes `bytes` more for a reservation that will grow to `final_bytes`.
+    fn try_take(&self, bytes: usize, final_bytes: usize) -> bool {
+        let kept = if final_bytes > SMALL_BYTES_MAX { self.limit / SMALL_PARTS } else { 0 };
         self.used
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
                 used.checked_add(bytes).filter(|sum| *sum <= self.limit - kept)
@@ -107,6 +107,8 @@ impl Budget {
 pub(crate) struct Reservation {
     budget: Arc<Budget>,
     bytes: usize,
+    /// The announced size of the request, whose buffer grows step by step.
+    pub(super) request_bytes: usize,
     overdraft: Option<OwnedSemaphorePermit>,
 }
 
@@ -114,12 +116,23 @@ impl Reservation {
     /// Grows the reservation to a total of `bytes`. Waits until the budget has them. Cancel-safe.
     pub(crate) async fn grow_to(&mut self, bytes: usize) {
         let Some(more) = bytes.checked_sub(self.bytes).filter(|more| *more > 0) else { return };
-        if self.overdraft.is_none() && !self.budget.try_take(more, self.bytes) {
+        if self.overdraft.is_none()
+            && !self.budget.try_take(more, self.request_bytes.max(self.bytes + more))
+        {
             self.wait_for(more).await;
         } else if self.overdraft.is_some() {
             self.budget.used.fetch_add(more, Ordering::Relaxed);
         }
         self.bytes = bytes;
+    }
+
+    /// Grows the reservation for bytes that are useful but not needed, if that takes no wait and none of the part for small requests.
+    pub(crate) fn try_grow_to(&mut self, bytes: usize) -> bool {
+        let has_room = self.budget.try_take(bytes.saturating_sub(self.bytes), usize::MAX);
+        if has_room {
+            self.bytes = self.bytes.max(bytes);
+        }
+        has_room
     }
 
     /// Returns all bytes to the budget.
@@ -149,6 +162,7 @@ impl Reservation {
         Reservation {
             budget,
             bytes: std::mem::take(&mut self.bytes),
+            request_bytes: 0,
             overdraft: self.overdraft.take(),
         }
     }
@@ -166,7 +180,7 @@ impl Reservation {
             let mut freed = std::pin::pin!(budget.freed.notified());
             // Enabled before the attempt: otherwise a release in between would be missed.
             freed.as_mut().enable();
-            if budget.try_take(more, self.bytes) {
+            if budget.try_take(more, self.request_bytes.max(self.bytes + more)) {
                 return;
             }
             tokio::select! {

@@ -242,19 +242,11 @@ impl<E: Env> ClientConnection<E> {
                 None => break,
             }
             if self.socket.is_mid_frame() && self.node.env.is_turn_over() {
-                self.end_turn().await?;
+                // The next turn may be far away, so the responses so far do not wait for it.
+                self.acknowledge_and_send()?;
+                tokio::task::yield_now().await;
             }
         }
-        Ok(())
-    }
-
-    /// Lets other connections run. The next turn may be far away, so the records and responses so far do not wait for it.
-    async fn end_turn(&mut self) -> Result<(), ConnectionEnd> {
-        if std::mem::take(&mut self.uncommitted) {
-            self.node.data_dirs.commit().await;
-        }
-        self.acknowledge_and_send()?;
-        tokio::task::yield_now().await;
         Ok(())
     }
 
@@ -350,6 +342,10 @@ impl<E: Env> ClientConnection<E> {
         let body = unpinned(body);
         self.request_memory.iter_mut().for_each(|memory| memory.shrink_to(body.len()));
         self.settle().await?;
+        // No timer of this connection runs while the request waits.
+        if self.unread.is_some() {
+            self.socket.outgoing.detach();
+        }
         if body.len() >= LONG_REQUEST_BYTES {
             self.node.env.begin_turn(LONG_TURN).await;
         }

@@ -132,6 +132,7 @@ impl Intake {
             self.room_of_anonymous(needed);
             return Ok(&mut self.bytes);
         }
+        self.reservation.request_bytes = needed;
         let free = self.bytes.capacity() - arrived;
         let is_large = self.previous_length.max(self.previous_read) > BUFFER_BYTES / 2
             || arrived + ROOM_MIN > BUFFER_BYTES;
@@ -223,12 +224,16 @@ impl Intake {
     async fn room_exact(&mut self, needed: usize) {
         let arrived = self.bytes.len();
         let capacity = if needed > arrived { needed.min(arrived * GROWTH) } else { arrived * 2 };
-        let capacity = capacity.max(UNCHARGED_MAX);
+        let mut capacity = capacity.max(UNCHARGED_MAX);
         let charged = self.reservation.bytes().max(UNCHARGED_MAX);
         if (arrived + 1..=charged).contains(&self.bytes.capacity()) {
             return;
         }
-        if capacity > UNCHARGED_MAX {
+        // A producer with many small requests under way needs larger reads, because each read ends in a group commit.
+        let pipelined = (self.previous_read * 2).min(BUFFER_BYTES / 2);
+        if pipelined > capacity && self.reservation.try_grow_to(pipelined) {
+            capacity = pipelined;
+        } else if capacity > UNCHARGED_MAX {
             self.reservation.grow_to(capacity).await;
         }
         self.replace_buffer(BytesMut::with_capacity(capacity));

@@ -66,7 +66,7 @@ async fn accept<E: Env>(
     }
     let failed =
         |error| handshake_failure(&error).map_or(HandshakeEnd::Left, HandshakeEnd::Refused);
-    // The signature takes about that long, and a new connection has no earlier turns that would show it.
+    // The signature can take that long, and a new connection has no earlier turns that would show it.
     env.begin_turn(FULL_TURN).await;
     let accepted = tls.accept(first, stream).await.map_err(failed)?;
     let user = if names_user { tls.user(&accepted).map_err(HandshakeEnd::Refused)? } else { None };

@@ -1,9 +1,10 @@
 //! The two steps from `host:port` to a socket. They are separate, because only the second has the connection's time limit.
 
 use std::io;
+use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_env::lookup::{self, HostAddresses};
+use ottla_env::lookup::{self, AddressFallback, HostAddresses};
 
 use crate::error::{Error, Result};
 use crate::options::host_and_port;
@@ -16,11 +17,32 @@ pub(crate) struct ResolvedPeer<'a> {
 }
 
 impl<'a> ResolvedPeer<'a> {
-    pub(crate) async fn look_up<E: Env>(env: &E, address: &'a str) -> Result<ResolvedPeer<'a>> {
+    /// The lookup of a client. It goes on after `limit`, so a retry may get its result.
+    pub(crate) async fn for_client<E: Env>(
+        env: &E,
+        address: &'a str,
+        limit: Duration,
+    ) -> Result<ResolvedPeer<'a>> {
+        let found = env.timeout(limit, Self::look_up(env, address, AddressFallback::WhileLate));
+        found.await.unwrap_or_else(|_| {
+            let reason = format!("no name server has answered in {limit:?}");
+            Err(Error::Connect { address: address.to_owned(), reason })
+        })
+    }
+
+    pub(super) async fn for_node<E: Env>(env: &E, address: &'a str) -> Result<ResolvedPeer<'a>> {
+        Self::look_up(env, address, AddressFallback::WhileLateOrFailing).await
+    }
+
+    async fn look_up<E: Env>(
+        env: &E,
+        address: &'a str,
+        fallback: AddressFallback,
+    ) -> Result<ResolvedPeer<'a>> {
         let Some((host, port)) = host_and_port(address) else {
             return Err(Error::Invalid(format!("\"{address}\" is not host:port")));
         };
-        match Box::pin(lookup::addresses(env, host, port)).await {
+        match Box::pin(lookup::addresses(env, host, port, fallback)).await {
             Ok(found) => Ok(ResolvedPeer { address, host, found }),
             Err(error) => {
                 Err(Error::Connect { address: address.to_owned(), reason: error.to_string() })

@@ -1,5 +1,6 @@
 //! Tests lookups on simulated name servers that are slow, fail, or change their answers.
 
+use super::AddressFallback::{WhileLate, WhileLateOrFailing};
 use super::*;
 use crate::probe::{ProbeResult, probe};
 use crate::sim::Sim;
@@ -12,7 +13,8 @@ fn a_lookup_finishes_although_its_callers_give_up_and_then_serves_the_next() {
     let [env, peer] = ["a", "b"].map(|name| sim.node(name));
     sim.set_lookup_delay("a", SLOW);
     sim.block_on(async {
-        let attempt = || env.timeout(Duration::from_secs(2), addresses(&env, "b", 7));
+        let attempt =
+            || env.timeout(Duration::from_secs(2), addresses(&env, "b", 7, WhileLateOrFailing));
         assert!(attempt().await.is_err());
         assert!(attempt().await.is_err());
         for is_current in [true, false] {
@@ -28,20 +30,52 @@ fn an_old_address_is_tried_but_proves_nothing_and_gives_way_to_the_new_one() {
     let sim = Sim::new(1);
     let [env, old, new] = ["a", "old", "new"].map(|name| sim.node(name));
     sim.block_on(async {
-        assert!(addresses(&env, "pod", 7).await.is_err());
+        assert!(addresses(&env, "pod", 7, WhileLateOrFailing).await.is_err());
         sim.set_alias("pod", Some("old"));
-        assert!(addresses(&env, "pod", 7).await.unwrap().is_current());
+        assert!(addresses(&env, "pod", 7, WhileLateOrFailing).await.unwrap().is_current());
         assert_eq!(probe(&env, "pod", 7).await, ProbeResult::Refused);
 
         sim.set_alias("pod", None);
-        assert_eq!(addresses(&env, "pod", 7).await.unwrap().sockets[0].ip(), old.ip());
+        assert_eq!(
+            addresses(&env, "pod", 7, WhileLateOrFailing).await.unwrap().sockets[0].ip(),
+            old.ip()
+        );
         assert_eq!(probe(&env, "pod", 7).await, ProbeResult::Unknown);
 
         sim.set_alias("pod", Some("new"));
         sim.set_lookup_delay("a", SLOW);
-        let found = addresses(&env, "pod", 7).await.unwrap();
+        let found = addresses(&env, "pod", 7, WhileLateOrFailing).await.unwrap();
         assert_eq!(found.sockets[0].ip(), old.ip());
         assert_eq!(probe(&env, "pod", 7).await, ProbeResult::Unknown);
         assert_eq!(found.replaced().await, [SocketAddr::new(new.ip(), 7)]);
+    });
+}
+
+#[test]
+fn a_client_takes_no_address_of_a_name_that_is_gone() {
+    let sim = Sim::new(1);
+    let [env, _old] = ["a", "old"].map(|name| sim.node(name));
+    sim.set_alias("pod", Some("old"));
+    sim.block_on(async {
+        assert!(addresses(&env, "pod", 7, WhileLate).await.is_ok());
+        sim.set_alias("pod", None);
+        assert!(addresses(&env, "pod", 7, WhileLate).await.is_err());
+        sim.set_lookup_delay("a", SLOW);
+        assert!(addresses(&env, "pod", 7, WhileLate).await.is_err());
+    });
+}
+
+#[test]
+fn a_refusal_at_the_old_address_waits_for_a_lookup_that_is_a_little_late() {
+    let sim = Sim::new(1);
+    let [env, _old, new] = ["a", "old", "new"].map(|name| sim.node(name));
+    sim.set_alias("pod", Some("old"));
+    sim.set_lookup_delay("a", 3 * LATE_AFTER);
+    sim.block_on(async {
+        let _listener = new.listen(SocketAddr::new(new.ip(), 7)).await.unwrap();
+        assert!(current(&env, "pod", 7).await.is_ok());
+        sim.set_alias("pod", Some("new"));
+        let found = addresses(&env, "pod", 7, WhileLate).await.unwrap();
+        assert!(!found.is_current() && found.connect(&env).await.is_ok());
     });
 }

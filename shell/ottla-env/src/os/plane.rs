@@ -12,6 +12,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::limits;
 use super::pool::ThreadPool;
+use super::processors::processors;
 use super::turns::TurnScheduler;
 
 /// The threads of one plane.
@@ -43,7 +44,7 @@ impl Plane {
     }
 
     fn new(runtime: Handle, pool: ThreadPool, own_runtime: Option<Runtime>) -> Plane {
-        let turns = TurnScheduler::new(runtime.metrics().num_workers());
+        let turns = TurnScheduler::new(runtime.metrics().num_workers().min(processors()));
         Plane { runtime, pool, turns, own_runtime: Mutex::new(own_runtime) }
     }
 }

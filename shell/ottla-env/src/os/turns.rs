@@ -164,34 +164,37 @@ impl Drop for TurnGuard {
     }
 }
 
-/// The lengths of a task's recent turns. Between two long turns, a connection has several short ones in which it receives and
-/// sends. So the longest turn predicts the next one, and not the last turn or the mean.
+/// The lengths of a task's recent turns.
+///
+/// Between two long turns, a connection has several short ones in which it receives and sends. So the longest turn predicts the
+/// next one. It does so for one turn for each of its milliseconds. A queued turn costs a few dozen microseconds more, so a fixed
+/// number would let each hiccup of an ordinary producer cost more than the hiccup itself.
 #[derive(Default)]
 struct TurnHistory {
     last: Duration,
-    /// The longest turn of the current window of [`WINDOW_TURNS`], and that of the window before it.
-    longest: [Duration; 2],
-    turns_in_window: u32,
+    longest: Duration,
+    /// The number of further turns for which `longest` counts.
+    turns_left: u128,
     wishes: TaskWishes,
 }
 
 impl TurnHistory {
     fn add(&mut self, length: Duration) {
-        if self.turns_in_window == WINDOW_TURNS {
-            self.longest = [Duration::ZERO, self.longest[0]];
-            self.turns_in_window = 0;
-        }
-        self.turns_in_window += 1;
-        self.longest[0] = self.longest[0].max(length);
         self.last = length;
+        self.turns_left = self.turns_left.saturating_sub(1);
+        let turns = length.as_millis().min(REMEMBERED_TURNS_MAX);
+        if turns >= self.turns_left {
+            self.longest = length;
+            self.turns_left = turns;
+        }
     }
 
     fn likely_length(&self) -> Duration {
-        self.longest[0].max(self.longest[1]).max(self.wishes.next_length)
+        self.longest.max(self.wishes.next_length)
     }
 }
 
-/// A reading of this thread's processor time. A reading is a system call, so the turns of one millisecond share it.
+/// A reading of this thread's processor time. A reading is a system call, so the turns within one [`FULL_TURN`] share it.
 #[derive(Clone, Copy)]
 struct ThreadClock {
     read_at: Instant,
@@ -226,11 +229,11 @@ thread_local! {
 }
 
 /// A task whose recent turns were all shorter than this waits in no queue.
-const SHORT_TURN_MAX: Duration = Duration::from_micros(500);
+const SHORT_TURN_MAX: Duration = Duration::from_millis(1);
 /// The shortest turn of each queue. With several queues, a turn waits only for turns of a similar length.
 const QUEUE_LENGTHS: [Duration; 4] =
-    [SHORT_TURN_MAX, LONG_TURN, Duration::from_millis(32), Duration::from_millis(256)];
-const WINDOW_TURNS: u32 = 16;
+    [SHORT_TURN_MAX, LONG_TURN, Duration::from_millis(40), Duration::from_millis(320)];
+const REMEMBERED_TURNS_MAX: u128 = 32;
 
 #[cfg(test)]
 mod tests;

@@ -16,13 +16,18 @@ impl<E: Env> HostedPartition<E> {
     /// Call this right before the response for a batch that was appended in `epoch`, and ends at `last_offset`.
     ///
     /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER if this broker is fenced, or has not been the leader all the time since.
+    /// NOT_LEADER_OR_FOLLOWER if this broker is fenced, or has not been the leader all the time since. A batch that is committed
+    /// is acknowledged all the same, as with acks=all, because its retry would only be a duplicate.
     pub fn confirm_early_ack(&self, epoch: i32, last_offset: i64) -> Result<(), ErrorCode> {
         let replica = &*self.replica;
         let has_led_since =
             self.is_leader() && replica.first_led_epoch.load(Ordering::SeqCst) <= epoch;
         if !has_led_since || replica.node_wide.is_fenced() {
-            return Err(ErrorCode::NotLeaderOrFollower);
+            let high_watermark = self.log.offsets().high_watermark;
+            let (found_epoch, epoch_end) = self.log.end_offset_for_epoch(epoch);
+            if found_epoch != epoch || last_offset >= high_watermark.min(epoch_end) {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
         }
         replica.confirmed_end.fetch_max(last_offset + 1, Ordering::SeqCst);
         Ok(())

@@ -49,6 +49,7 @@ impl<E: Env> HostedPartition<E> {
         upper: i64,
     ) -> Result<Option<TimestampedOffset>, ErrorCode> {
         if !self.log.offsets().has_tiered() {
+            let _permit = self.replica.node_wide.searches.acquire().await;
             let log = Arc::clone(&self.log);
             let found = env.run_blocking(move || match timestamp {
                 None => log.max_timestamp_offset(upper),

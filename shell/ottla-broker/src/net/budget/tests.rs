@@ -64,3 +64,16 @@ fn a_release_wakes_a_waiter() {
     first.release();
     assert!(wait.as_mut().poll(&mut cx).is_ready());
 }
+
+/// Goal: not even the first step of a large request takes the part that is kept for small ones.
+#[test]
+fn large_requests_leave_an_eighth_to_small_ones() {
+    let budget = Budget::new(8 << 20);
+    let [mut bulk, mut overdrawn, mut large, mut small] = [(); 4].map(|()| budget.reserve());
+    assert!(ready(bulk.grow_to(7 << 20)));
+    assert!(ready(overdrawn.grow_to(200_000)));
+    large.request_bytes = 1 << 20;
+    assert!(!ready(large.grow_to(16_000)));
+    assert!(!small.try_grow_to(16_000));
+    assert!(ready(small.grow_to(16_000)));
+}

@@ -31,6 +31,13 @@ async fn write_early(cluster: &Cluster, id: i32) -> i16 {
     response.responses[0].partition_responses[0].error_code
 }
 
+/// Unregisters the leader a moment after it has read a request, and returns the error code.
+async fn unregister(cluster: &Cluster) -> i16 {
+    cluster.sim.sleep(Duration::from_millis(100)).await;
+    let request = UnregisterBrokerRequest { broker_id: DEPOSED, ..Default::default() };
+    client_of(cluster, SUCCESSOR).await.call(0, &request).await.error_code
+}
+
 #[test]
 fn a_truncation_of_acknowledged_records_is_counted() {
     Cluster::new(1, &ROLES).run(async |cluster| {
@@ -55,21 +62,31 @@ fn a_truncation_of_acknowledged_records_is_counted() {
 fn the_answer_to_a_heartbeat_ends_the_acknowledgements_before_the_metadata_does() {
     Cluster::new(2, &ROLES).run(async |cluster| {
         let _nodes = start(cluster).await;
+        let [deposed, successor] = [1, 2].map(|at| cluster.machines[at].name());
+        cluster.sim.cut(deposed, successor);
         // The records are synced first, and the metadata that deposes the leader after them.
-        let disk = cluster.sim.disk(cluster.machines[index_of(DEPOSED)].name());
+        let disk = cluster.sim.disk(deposed);
         disk.set_latency(Duration::from_secs(4), Duration::from_secs(4));
-        let unregister = async {
-            cluster.sim.sleep(Duration::from_millis(100)).await;
-            let request = UnregisterBrokerRequest { broker_id: DEPOSED, ..Default::default() };
-            client_of(cluster, SUCCESSOR).await.call(0, &request).await.error_code
-        };
-        let codes = tokio::join!(biased; write_early(cluster, DEPOSED), unregister);
+        let codes = tokio::join!(biased; write_early(cluster, DEPOSED), unregister(cluster));
         assert_eq!(codes, (ErrorCode::NotLeaderOrFollower.code(), 0));
 
+        cluster.sim.heal(deposed, successor);
         disk.set_latency(Duration::ZERO, Duration::from_millis(1));
         until(cluster, SUCCESSOR, SUCCESSOR, 2).await;
         cluster.kill(index_of(SUCCESSOR));
         until(cluster, DEPOSED, DEPOSED, 1).await;
         assert_eq!(write_early(cluster, DEPOSED).await, 0);
+    });
+}
+
+#[test]
+fn a_committed_batch_is_acknowledged_although_its_leader_is_fenced() {
+    Cluster::new(3, &ROLES).run(async |cluster| {
+        let _nodes = start(cluster).await;
+        // The follower has the records long before the leader's own sync ends.
+        let disk = cluster.sim.disk(cluster.machines[index_of(DEPOSED)].name());
+        disk.set_latency(Duration::from_secs(4), Duration::from_secs(4));
+        let codes = tokio::join!(biased; write_early(cluster, DEPOSED), unregister(cluster));
+        assert_eq!(codes, (0, 0));
     });
 }

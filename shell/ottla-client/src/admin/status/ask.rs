@@ -26,6 +26,8 @@ use crate::topic_partition::TopicPartition;
 
 /// Time limit for all requests together, except the one for `min.insync.replicas`.
 const ASK_MAX: Duration = Duration::from_millis(1300);
+/// The brokers' names get at least the time in which glibc gives up on one dead name server.
+const NAMES_WAIT_MIN: Duration = Duration::from_secs(6);
 /// The time limit for reading `min.insync.replicas`, which is needed only if replicas are missing.
 const MIN_INSYNC_MAX: Duration = Duration::from_millis(300);
 /// The number of nodes that are asked about the whole cluster. All others are asked only about themselves.
@@ -96,13 +98,16 @@ struct AskRound<E: Env> {
 /// Asks the cluster at the client's bootstrap addresses.
 pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAnswers> {
     let env = client.env();
-    wait_for_names(client, &client.options().bootstrap).await?;
+    let began = env.now();
+    wait_for_names(client, &client.options().bootstrap, client.options().api_timeout).await?;
+    let names_limit =
+        NAMES_WAIT_MIN.max(env.now().since(began) * 2).min(client.options().api_timeout);
     let deadline = env.now() + ASK_MAX;
     let options = ClientOptions { request_timeout: ASK_MAX, ..client.options().clone() };
     let (first, cluster_id, brokers) = first_answer(client, &options, deadline).await?;
     let addresses = Vec::from_iter(brokers.iter().map(BrokerListing::address));
     let began = env.now();
-    let _each_node_reports_it = wait_for_names(client, &addresses).await;
+    let _each_node_reports_it = wait_for_names(client, &addresses, names_limit).await;
     let deadline = deadline + env.now().since(began);
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
@@ -155,7 +160,11 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
 
 /// Begins the lookups of these addresses, and waits until the name servers have answered one. It does not wait for all, because
 /// the name of a stopped container may take long to fail. If they all fail quickly, the connections report that.
-async fn wait_for_names<E: Env>(client: &Client<E>, addresses: &[String]) -> Result<()> {
+async fn wait_for_names<E: Env>(
+    client: &Client<E>,
+    addresses: &[String],
+    limit: Duration,
+) -> Result<()> {
     let env = client.env();
     let hosts = Vec::from_iter(addresses.iter().filter_map(|address| host_and_port(address)));
     if hosts.is_empty() || client.has_dialer() {
@@ -164,12 +173,12 @@ async fn wait_for_names<E: Env>(client: &Client<E>, addresses: &[String]) -> Res
     let began = env.now();
     hosts.iter().for_each(|(host, _)| lookup::prefetch(env, host));
     let lookups = hosts.iter().map(|(host, port)| Box::pin(lookup::current(env, host, *port)));
-    match select_ok(lookups).await {
-        Err(error) if env.now().since(began) >= ASK_MAX => {
-            Err(Error::Connect { address: addresses.join(","), reason: error.to_string() })
-        }
-        _ => Ok(()),
-    }
+    let reason = match env.timeout(limit.max(ASK_MAX), select_ok(lookups)).await {
+        Ok(Err(error)) if env.now().since(began) >= ASK_MAX => error.to_string(),
+        Ok(_) => return Ok(()),
+        Err(_) => "no name server has answered in time".to_owned(),
+    };
+    Err(Error::Connect { address: addresses.join(","), reason })
 }
 
 /// Returns the first node that answers, with the cluster's id and its brokers.

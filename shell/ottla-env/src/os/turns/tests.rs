@@ -42,7 +42,7 @@ fn a_slot_goes_to_the_task_whose_last_turn_was_shortest_and_skips_those_that_lef
 fn a_stream_of_new_tasks_starves_nobody() {
     let queue = FairQueue::new(1);
     let mut slot = poll_once(&mut Box::pin(queue.enter(Duration::ZERO)));
-    let mut old = Box::pin(queue.enter(FULL_TURN));
+    let mut old = Box::pin(queue.enter(SHORT_TURN_MAX));
     let passed = (0..100).position(|_| {
         let is_served = poll_once(&mut old).is_some();
         let mut new = Box::pin(queue.enter(Duration::ZERO));
@@ -56,13 +56,16 @@ fn a_stream_of_new_tasks_starves_nobody() {
 }
 
 #[test]
-fn a_long_turn_is_remembered_for_at_least_one_window_and_at_most_two() {
-    let mut history = TurnHistory::default();
-    history.add(LONG_TURN);
-    (0..WINDOW_TURNS).for_each(|_| history.add(Duration::ZERO));
-    assert_eq!(history.likely_length(), LONG_TURN);
-    (0..WINDOW_TURNS).for_each(|_| history.add(Duration::ZERO));
-    assert_eq!(history.likely_length(), Duration::ZERO);
+fn a_longer_turn_is_remembered_for_more_turns() {
+    let remembered_for = |ms| {
+        let mut history = TurnHistory::default();
+        history.add(Duration::from_millis(ms));
+        (1..100).find(|_| {
+            history.add(Duration::ZERO);
+            history.likely_length().is_zero()
+        })
+    };
+    assert_eq!([1, 5, 1000].map(remembered_for), [Some(1), Some(5), Some(32)]);
 }
 
 #[test]

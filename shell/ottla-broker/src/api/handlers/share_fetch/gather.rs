@@ -66,7 +66,7 @@ impl ShareFetchParams {
         let max_bytes = max_bytes.min(node.config.get().listener.fetch_max_bytes);
         let limits = TakeLimits {
             terms,
-            max_bytes: usize::try_from(max_bytes).unwrap_or(0),
+            max_bytes: usize::try_from(max_bytes).unwrap_or(0).min(node.response_memory.room(0)),
             is_first: true,
         };
         Ok(Self { limits, min_bytes: usize::try_from(min_bytes).unwrap_or(0), deadline })
