@@ -32,6 +32,11 @@ impl MemoryAccount {
         (self.used() <= self.limit.max(bytes)).then_some(charge)
     }
 
+    /// A charge for memory that only saves work. It gets none of the second half of the limit.
+    pub(crate) fn try_charge_optional(self: &Arc<Self>, bytes: usize) -> Option<MemoryCharge> {
+        if self.used() + bytes > self.limit / 2 { None } else { self.try_charge(bytes) }
+    }
+
     pub(crate) fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }

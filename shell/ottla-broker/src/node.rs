@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use ottla_env::{Env, WarningPause};
+use ottla_env::Env;
 use ottla_metadata::authorizer::Authorizer;
 use ottla_protocol::findings::NodeFinding;
 use ottla_quorum::RaftDriver;
@@ -43,9 +43,8 @@ pub(crate) struct Node<E: Env> {
     pub(crate) data_dirs: DataDirs<E>,
     pub(crate) partitions: Arc<PartitionRegistry<E>>,
     pub(crate) sessions: Arc<FetchSessions>,
-    /// The state of large fetches that may wait for records.
-    pub(crate) fetch_memory: Arc<MemoryAccount>,
-    pub(crate) fetch_memory_warning: WarningPause,
+    /// Requests that wait for records, or for the other members of a group.
+    pub(crate) waiting_memory: Arc<MemoryAccount>,
     /// Responses that are being built, or that their sockets have not taken yet.
     pub(crate) response_memory: Arc<MemoryAccount>,
     pub(crate) meters: Arc<NodeMeters>,

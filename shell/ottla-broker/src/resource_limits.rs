@@ -28,7 +28,7 @@ const CONTROLLER_MIN: u64 = 256;
 /// The limits of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ResourceLimits {
-    /// Memory for requests that are being received, in bytes. Waiting fetches and unsent responses each get as much.
+    /// Memory for requests that are being received, in bytes. Waiting requests and unsent responses each get as much.
     pub(crate) requests: usize,
     /// Memory for the staging buffers of all data directories, in bytes.
     pub(crate) buffers: usize,

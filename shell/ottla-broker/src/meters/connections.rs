@@ -131,7 +131,7 @@ pub(crate) struct ConnectionMeter {
     commit_wait: Option<OpenWait>,
     /// The wait for the client's socket, or for its next fetch.
     client_wait: Option<OpenWait>,
-    muted_wait: Option<OpenWait>,
+    quota_wait: Option<OpenWait>,
 }
 
 impl NodeMeters {
@@ -158,7 +158,7 @@ impl NodeMeters {
             has_backlog: false,
             commit_wait: None,
             client_wait: None,
-            muted_wait: None,
+            quota_wait: None,
         }
     }
 }
@@ -207,7 +207,7 @@ impl ConnectionMeter {
     /// A fetch has its response. `has_backlog` says that a consumer could get more records at once.
     pub(crate) fn fetched(&mut self, is_follower: bool, has_backlog: bool) {
         self.side = (!is_follower).then_some(WaitSide::Fetch);
-        self.has_backlog = has_backlog && self.muted_wait.is_none();
+        self.has_backlog = has_backlog && self.quota_wait.is_none();
     }
 
     /// Begins to time a wait of this connection. A wait before the first request is attributed to a producer, because only a large
@@ -235,9 +235,10 @@ impl ConnectionMeter {
         Some(wait)
     }
 
-    /// Begins or ends the time for which a quota or a lack of memory keeps the connection unread.
-    pub(crate) fn set_muted(&mut self, cause: Option<WaitCause>) {
-        self.muted_wait = self.side.and(cause).and_then(|cause| self.begin_wait(cause));
+    /// Begins or ends the time for which a quota keeps the connection unread.
+    pub(crate) fn set_muted(&mut self, is_muted: bool) {
+        self.quota_wait =
+            if is_muted && self.side.is_some() { self.begin_wait(WaitCause::Quota) } else { None };
     }
 
     /// Begins to time a wait for the client: its socket is full, or it is a consumer that has more to read and has not fetched

@@ -337,7 +337,7 @@ catalogue! {
         DISK_REFUSES: Gauge[dir] = "ottla_disk_rejects_records";
         /// Age of the oldest disk call in progress.
         DISK_CALL: Gauge[] = "ottla_disk_longest_call_seconds";
-        /// Memory taken for requests, waiting_fetches, responses, write_buffers and client_metrics. The resident heap beyond that is other.
+        /// Memory taken for requests, waiting_requests, responses, write_buffers and client_metrics. The resident heap beyond that is other.
         MEMORY: Gauge[purpose] = "ottla_memory_bytes";
         /// Limit for the memory of requests that are being received.
         REQUEST_MEMORY_MAX: Gauge[] = "ottla_request_memory_limit_bytes";

@@ -81,7 +81,7 @@ fn write_memory<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>, usage:
     page.single(m::TELEMETRY_DROPPED, node.telemetry.dropped.get());
     let purposes = [
         ("requests", monitor.budget.used()),
-        ("waiting_fetches", node.fetch_memory.used()),
+        ("waiting_requests", node.waiting_memory.used()),
         ("responses", node.response_memory.used()),
         ("write_buffers", node.data_dirs.iter().map(|dir| dir.buffer_bytes()).sum()),
         ("client_metrics", telemetry_bytes),

@@ -30,6 +30,7 @@ use crate::api::table::{CallFuture, Route};
 use crate::api::throttle::RequestThrottle;
 use crate::api::{delegate, dispatch, forward};
 use crate::drivers::queues::ShareConnection;
+use crate::memory_account::MemoryCharge;
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWait, PhaseWatch, lasting_wait, reached};
 use crate::security::sasl::SaslSession;
@@ -136,7 +137,7 @@ pub(crate) struct ClientConnection<E: Env> {
     /// `None` on a listener without SASL.
     login: Option<Box<ConnectionLogin>>,
     quotas: Option<Box<ConnectionQuotas>>,
-    /// The client has exceeded a quota, or its fetch had no memory to wait. Its next request waits until then.
+    /// The client has exceeded a quota. Its next request waits until then.
     muted_until: Option<MonoTime>,
     /// Since when the connection has held memory that others wait for, and the bytes that it has transferred since.
     hoarding: Option<(MonoTime, usize)>,
@@ -255,7 +256,7 @@ impl<E: Env> ClientConnection<E> {
     }
 
     async fn serve(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
-        let RequestFrame { bytes, has_own_buffer, mut reservation } = frame;
+        let RequestFrame { bytes, has_own_buffer, reservation } = frame;
         let Some(bytes) = self.serve_login(bytes).await? else { return Ok(()) };
         if delegate::is_asked(&bytes) && !self.context.is_controller {
             return Box::pin(self.serve_delegation(bytes)).await;
@@ -268,18 +269,30 @@ impl<E: Env> ClientConnection<E> {
         if self.node.lifecycle.clients.refuses(request.row.key) && !self.context.is_controller {
             return Err(ConnectionEnd::Stopping);
         }
-        self.request_memory = match request.row.key {
-            // Their bytes become the state of a group, and they wait for the requests of other members, which need memory too.
-            ApiKey::JoinGroup | ApiKey::SyncGroup => None,
-            _ => reservation.take(),
-        };
-        drop(reservation);
+        self.request_memory = reservation;
+        let _waiting = self.charge_as_waiting(request.row.key, length);
         let served = match self.node.metadata.has_quotas() && !self.context.is_controller {
             true => Box::pin(self.serve_limited(request, length)).await,
             false => self.route(request, None).await,
         };
         self.request_memory = None;
         served
+    }
+
+    /// Moves a request that waits for as long as its client likes from the budget to an account of its own, if that has room.
+    /// Otherwise enough idle consumers would stop all producers, and the first members of a group would keep the last ones out.
+    fn charge_as_waiting(&mut self, key: ApiKey, length: usize) -> Option<MemoryCharge> {
+        let may_wait = matches!(
+            key,
+            ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup
+        );
+        if !may_wait || self.request_memory.is_none() {
+            return None;
+        }
+        // Its watchers or its member take about as much again.
+        let charge = self.node.waiting_memory.try_charge(2 * length)?;
+        self.request_memory = None;
+        Some(charge)
     }
 
     /// Lets another broker name the HTTP caller for whom it uses this connection.

@@ -62,19 +62,24 @@ async fn count_closed(clients: Vec<Client<SimEnv>>) -> usize {
 }
 
 #[test]
-fn waiting_fetches_delay_no_producer() {
+fn waiting_fetches_delay_no_producer_and_all_get_the_next_record() {
     on_sim(async |place| {
         let node = start(&place, 150).await;
         node.create_topic("other", &[]).await;
         let request = FetchRequest { max_wait_ms: 600_000, ..fetch_of(150, 1000) };
-        let _waiting = post_from(&node, 100, &request).await;
+        let waiting = post_from(&node, 100, &request).await;
         let began = node.env.now();
         for bytes in [10, 10_000, 900_000] {
             write(&node, "other", 0, bytes).await;
         }
         assert!(node.env.now().since(began) < Duration::from_secs(1));
-        let held = node.metric("ottla_memory_bytes{purpose=\"waiting_fetches\"}").await;
+        let held = node.metric("ottla_memory_bytes{purpose=\"waiting_requests\"}").await;
         assert!((QUARTER / 2.0..=QUARTER).contains(&held), "{held}");
+        write(&node, "t", 149, 10).await;
+        for mut consumer in waiting {
+            let frame = consumer.frame().await.unwrap();
+            assert!(frame.windows(10).any(|bytes| bytes == b"xxxxxxxxxx"));
+        }
     });
 }
 

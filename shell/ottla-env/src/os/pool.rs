@@ -1,5 +1,5 @@
-//! A small thread pool for blocking work. Unlike tokio's pool it never grows: a slow disk must slow
-//! its readers down, not create more threads.
+//! A small thread pool for blocking work. Unlike tokio's pool it has a low limit: a slow disk must slow its readers down, not create
+//! more threads. All threads but the first start when they are needed, because a container may allow only few.
 
 #![allow(clippy::disallowed_methods)]
 
@@ -21,9 +21,13 @@ type PoolJob = Box<dyn FnOnce() + Send>;
 struct JobQueue {
     jobs: VecDeque<PoolJob>,
     closed: bool,
+    threads: usize,
+    idle_threads: usize,
 }
 
 struct PoolInner {
+    name: &'static str,
+    threads_max: usize,
     queue: Mutex<JobQueue>,
     filled: Condvar,
 }
@@ -34,15 +38,37 @@ pub(super) struct ThreadPool {
 }
 
 impl ThreadPool {
-    pub(super) fn start(name: &str, threads: usize) -> io::Result<ThreadPool> {
-        let queue = Mutex::new(JobQueue { jobs: VecDeque::new(), closed: false });
-        let pool = ThreadPool { inner: Arc::new(PoolInner { queue, filled: Condvar::new() }) };
-        for index in 0..threads {
-            let inner = pool.inner.clone();
-            let name = format!("{name}-{index}");
-            std::thread::Builder::new().name(name).spawn(move || work(&inner))?;
-        }
+    pub(super) fn start(name: &'static str, threads_max: usize) -> io::Result<ThreadPool> {
+        let queue = Mutex::new(JobQueue {
+            jobs: VecDeque::new(),
+            closed: false,
+            threads: 0,
+            idle_threads: 0,
+        });
+        let pool = ThreadPool {
+            inner: Arc::new(PoolInner { name, threads_max, queue, filled: Condvar::new() }),
+        };
+        pool.add_thread(&mut pool.inner.queue.lock())?;
         Ok(pool)
+    }
+
+    fn add_thread(&self, queue: &mut JobQueue) -> io::Result<()> {
+        let inner = self.inner.clone();
+        let name = format!("{}-{}", inner.name, queue.threads);
+        std::thread::Builder::new().name(name).spawn(move || work(&inner))?;
+        queue.threads += 1;
+        queue.idle_threads += 1;
+        Ok(())
+    }
+
+    fn push(&self, job: PoolJob) {
+        let mut queue = self.inner.queue.lock();
+        queue.jobs.push_back(job);
+        if queue.jobs.len() > queue.idle_threads && queue.threads < self.inner.threads_max {
+            let _the_others_go_on = self.add_thread(&mut queue);
+        }
+        drop(queue);
+        self.inner.filled.notify_one();
     }
 
     /// Queues `work` immediately, so jobs run in the order of the calls.
@@ -61,8 +87,7 @@ impl ThreadPool {
                 let _ = sender.send(work());
             }
         });
-        self.inner.queue.lock().jobs.push_back(job);
-        self.inner.filled.notify_one();
+        self.push(job);
         async move { receiver.await.map_err(|_| Stopped) }
     }
 }
@@ -81,6 +106,7 @@ fn work(inner: &PoolInner) {
     while let Some(job) = next(inner) {
         // The panic hook has reported the panic. The caller gets `Stopped`; the thread continues.
         let _ = catch_unwind(AssertUnwindSafe(job));
+        inner.queue.lock().idle_threads += 1;
     }
 }
 
@@ -88,6 +114,7 @@ fn next(inner: &PoolInner) -> Option<PoolJob> {
     let mut queue = inner.queue.lock();
     loop {
         if let Some(job) = queue.jobs.pop_front() {
+            queue.idle_threads -= 1;
             return Some(job);
         }
         if queue.closed {

@@ -6,20 +6,25 @@
 //! - A task whose turns are short runs as any other task. That is the usual case, and it costs two readings of the clock.
 //! - Any other task first waits for a slot in the queue for its length of turn. So a short turn waits for a few longer ones at
 //!   most, however many clients flood the node.
-//! - A turn that is likely to take [`LONG_TURN`] runs outside the runtime's threads, where the operating system can preempt it.
+//! - A turn that is likely to take [`LONG_TURN`] runs on one of a few other threads, where the operating system can preempt it.
+//!   Those are always the same, because each thread keeps a heap and the buffers of its codecs.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll};
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use super::limits::collect_before_sleep;
+use super::plane::IS_CONTROL_THREAD;
+use super::pool::ThreadPool;
 use crate::task::{BoxedTask, FULL_TURN, LONG_TURN};
 
 mod queue;
@@ -28,29 +33,47 @@ use queue::{FairQueue, TurnSlot};
 
 /// The queues of one runtime.
 pub(super) struct TurnScheduler {
+    threads: usize,
     /// One queue for each of [`QUEUE_LENGTHS`].
     queues: [Arc<FairQueue>; QUEUE_LENGTHS.len()],
-    /// The time of all turns outside the runtime's threads, which the runtime's own metrics lack.
+    /// The threads of each queue of long turns. They start with its first turn.
+    pools: [OnceLock<io::Result<ThreadPool>>; QUEUE_LENGTHS.len()],
+    /// The time of all turns in the pools, which the runtime's own metrics lack.
     long_turns_micros: AtomicU64,
 }
 
 impl TurnScheduler {
     pub(super) fn new(threads: usize) -> Arc<TurnScheduler> {
-        // A thread of the runtime gets two slots, so that it has a further turn ready when one ends.
-        let slots = |length| if length < LONG_TURN { 2 * threads } else { threads };
+        // With further slots, a thread has its next turn ready when one ends.
+        let slots = |length| if length < LONG_TURN { 2 * threads } else { threads + 1 };
         let queues = QUEUE_LENGTHS.map(|length| FairQueue::new(slots(length)));
-        Arc::new(TurnScheduler { queues, long_turns_micros: AtomicU64::new(0) })
+        Arc::new(TurnScheduler {
+            threads,
+            queues,
+            pools: Default::default(),
+            long_turns_micros: AtomicU64::new(0),
+        })
     }
 
-    /// Runs `task` to its end, turn by turn.
-    pub(super) async fn run(self: Arc<Self>, mut task: BoxedTask) {
-        let mut history = TurnHistory::default();
+    /// Runs `future` to its end, turn by turn.
+    pub(super) async fn run(self: Arc<Self>, future: BoxedTask) {
+        let mut task = ClientTask { future, history: TurnHistory::default() };
         loop {
-            let length = history.likely_length();
+            let length = task.history.likely_length();
             let mut slot = None;
-            if length >= SHORT_TURN_MAX && !history.wishes.skips_queues {
+            if length >= SHORT_TURN_MAX && !task.history.wishes.skips_queues {
                 let queue = QUEUE_LENGTHS.partition_point(|least| *least <= length) - 1;
-                slot = Some(self.queues[queue].enter(history.last).await);
+                slot = Some(self.queues[queue].enter(task.history.last).await);
+                let start = || ThreadPool::start("ottla-long", self.threads);
+                if length >= LONG_TURN
+                    && let Ok(pool) = self.pools[queue].get_or_init(start)
+                {
+                    let Some(woken) = Box::pin(self.run_in_pool(pool, task, slot)).await else {
+                        return;
+                    };
+                    task = woken;
+                    continue;
+                }
                 // This lets the runtime look at its sockets and timers, and run the short turns that they bring.
                 tokio::task::yield_now().await;
             }
@@ -59,7 +82,7 @@ impl TurnScheduler {
                 if std::mem::replace(&mut has_run, true) {
                     return Poll::Ready(false);
                 }
-                self.take_turn(&mut task, context, &mut history, slot.take()).map(|()| true)
+                task.take_turn(context, slot.take()).map(|()| true)
             });
             if turn_and_wake_up.await {
                 return;
@@ -71,32 +94,77 @@ impl TurnScheduler {
         Duration::from_micros(self.long_turns_micros.load(Ordering::Relaxed))
     }
 
-    fn take_turn(
+    /// Runs one turn in a pool, and returns the task once it has been woken. `None` if it has ended.
+    async fn run_in_pool(
         &self,
-        task: &mut BoxedTask,
-        context: &mut Context<'_>,
-        history: &mut TurnHistory,
+        pool: &ThreadPool,
+        mut task: ClientTask,
         slot: Option<TurnSlot>,
-    ) -> Poll<()> {
-        let granted = history.likely_length();
-        let is_long = granted >= LONG_TURN;
-        aside(is_long, || {
-            let began = Instant::now();
-            let clock = ThreadClock::recent(began);
-            let wishes = TaskWishes { next_length: Duration::ZERO, ..history.wishes };
-            CURRENT_TURN.set(Some(CurrentTurn { began, granted, wishes }));
-            CURRENT_SLOT.set(slot);
-            let _guard = TurnGuard;
-            let polled = task.as_mut().poll(context);
-            history.wishes = CURRENT_TURN.get().map_or(wishes, |turn| turn.wishes);
-            let elapsed = began.elapsed();
-            // Only processor time counts. A modest client's turn also lasts long if the thread is preempted, or waits for a sync.
-            history.add(if elapsed < SHORT_TURN_MAX { elapsed } else { clock.used_since(began) });
-            if is_long {
-                self.long_turns_micros.fetch_add(elapsed.as_micros() as u64, Ordering::Relaxed);
+    ) -> Option<ClientTask> {
+        let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        let wake_up = Arc::new(NotedWakeUp { waker, is_woken: AtomicBool::new(false) });
+        let waker = Waker::from(Arc::clone(&wake_up));
+        let runtime = Handle::current();
+        let is_control_thread = IS_CONTROL_THREAD.get();
+        let turn = pool.run(move || {
+            let _context = runtime.enter();
+            IS_CONTROL_THREAD.set(is_control_thread);
+            let polled = task.take_turn(&mut Context::from_waker(&waker), slot);
+            collect_before_sleep();
+            polled.is_pending().then_some(task)
+        });
+        // The panic hook has reported a panic of the turn. It must also unwind this task, whose guard fails the node.
+        let task =
+            turn.await.unwrap_or_else(|panicked| std::panic::resume_unwind(Box::new(panicked)))?;
+        self.long_turns_micros.fetch_add(task.history.last.as_micros() as u64, Ordering::Relaxed);
+        poll_fn(|_| {
+            if wake_up.is_woken.swap(true, Ordering::SeqCst) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
             }
-            polled
         })
+        .await;
+        Some(task)
+    }
+}
+
+/// Tells a wake-up of a task during its turn in a pool from the one that only reports the end of that turn.
+struct NotedWakeUp {
+    waker: Waker,
+    is_woken: AtomicBool,
+}
+
+impl Wake for NotedWakeUp {
+    fn wake(self: Arc<Self>) {
+        self.is_woken.store(true, Ordering::SeqCst);
+        self.waker.wake_by_ref();
+    }
+}
+
+struct ClientTask {
+    future: BoxedTask,
+    history: TurnHistory,
+}
+
+impl ClientTask {
+    fn take_turn(&mut self, context: &mut Context<'_>, slot: Option<TurnSlot>) -> Poll<()> {
+        let began = Instant::now();
+        let clock = ThreadClock::recent(began);
+        let granted = self.history.likely_length();
+        let wishes = TaskWishes { next_length: Duration::ZERO, ..self.history.wishes };
+        let turn = CurrentTurn { began, granted, spent_aside: Duration::ZERO, wishes };
+        CURRENT_TURN.set(Some(turn));
+        CURRENT_SLOT.set(slot);
+        let _guard = TurnGuard;
+        let polled = self.future.as_mut().poll(context);
+        let turn = CURRENT_TURN.get().unwrap_or(turn);
+        let elapsed = began.elapsed();
+        // Only processor time counts. A modest client's turn also lasts long if the thread is preempted, or waits for a sync.
+        let used = if elapsed < SHORT_TURN_MAX { elapsed } else { clock.used_since(began) };
+        self.history.add(used.saturating_sub(turn.spent_aside));
+        self.history.wishes = turn.wishes;
+        polled
     }
 }
 
@@ -108,7 +176,13 @@ pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
         return work();
     }
     release_slot();
-    tokio::task::block_in_place(work)
+    let began = Instant::now();
+    let output = tokio::task::block_in_place(work);
+    if let Some(mut turn) = CURRENT_TURN.get() {
+        turn.spent_aside += began.elapsed();
+        CURRENT_TURN.set(Some(turn));
+    }
+    output
 }
 
 /// See [`crate::Env::is_turn_over`].
@@ -144,6 +218,8 @@ struct CurrentTurn {
     began: Instant,
     /// The length for which the turn was scheduled.
     granted: Duration,
+    /// The time in [`aside`], which has delayed no other task.
+    spent_aside: Duration,
     wishes: TaskWishes,
 }
 
@@ -231,8 +307,7 @@ thread_local! {
 /// A task whose recent turns were all shorter than this waits in no queue.
 const SHORT_TURN_MAX: Duration = Duration::from_millis(1);
 /// The shortest turn of each queue. With several queues, a turn waits only for turns of a similar length.
-const QUEUE_LENGTHS: [Duration; 4] =
-    [SHORT_TURN_MAX, LONG_TURN, Duration::from_millis(40), Duration::from_millis(320)];
+const QUEUE_LENGTHS: [Duration; 3] = [SHORT_TURN_MAX, LONG_TURN, Duration::from_millis(100)];
 const REMEMBERED_TURNS_MAX: u128 = 32;
 
 #[cfg(test)]

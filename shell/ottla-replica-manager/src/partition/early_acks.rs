@@ -53,7 +53,7 @@ impl<E: Env> HostedPartition<E> {
             tracing::info!(
                 %partition,
                 "truncated {records} records from offset {to} on, which the new leader does not have; producers with \
-                 acks=all send them again, but those that were acknowledged with acks=1 are lost"
+                 acks=all send them again, but if any was acknowledged with acks=1, it is lost"
             );
         }
     }

@@ -48,6 +48,7 @@ mod leaders;
 mod left_out;
 mod measure;
 mod params;
+mod parked;
 mod pass;
 mod quota;
 mod request;
@@ -55,27 +56,21 @@ mod throttle;
 mod tiered;
 
 use params::FetchParams;
+use parked::ParkedFetch;
 use pass::FetchPass;
 
 /// Type of the files that hold the records.
 type FileOf<E> = <<E as Env>::Disk as Disk>::File;
-
-/// What a fetch needs of its connection.
-pub(crate) struct FetchConnection<'a> {
-    pub(crate) phase: &'a mut PhaseWatch,
-    pub(crate) throttle: Option<&'a mut RequestThrottle>,
-    /// If this is given, a consumer's fetch does not wait for records, and stores here for how long it would have waited.
-    pub(crate) skipped_wait: Option<&'a mut Duration>,
-}
 
 /// Serves one request.
 pub(crate) async fn serve<E: Env>(
     node: &Arc<Node<E>>,
     context: &RequestContext,
     body: Bytes,
-    FetchConnection { phase, mut throttle, skipped_wait }: FetchConnection<'_>,
+    phase: &mut PhaseWatch,
+    mut throttle: Option<&mut RequestThrottle>,
 ) -> Result<PartedAnswer<FileOf<E>>, RequestError> {
-    let request: FetchRequest = body::read(body, context.version)?;
+    let request: FetchRequest = body::read(body.clone(), context.version)?;
     if context.is_controller {
         return metadata_log(node, context, &request, phase).await;
     }
@@ -91,12 +86,8 @@ pub(crate) async fn serve<E: Env>(
     if let Some(throttle) = &mut throttle {
         quota::limit(throttle, &mut params);
     }
-    let mut limits = FetchWait::of(&request, params.max_bytes, now);
+    let limits = FetchWait::of(&request, params.max_bytes, now);
     let max_wait = limits.deadline.unwrap_or(now).since(now);
-    let skipped_wait = if params.is_application() { skipped_wait } else { None };
-    if skipped_wait.is_some() {
-        limits.deadline = None;
-    }
     let fetch_context =
         node.sessions.new_context(request::session_request(request, context.version), now);
     let mut fetch_context = match fetch_context {
@@ -109,12 +100,9 @@ pub(crate) async fn serve<E: Env>(
     if let FetchContext::Incremental(lease) = &mut fetch_context {
         lease.expire_idle_marks(start, max_wait);
     }
-    let mut pass = read_until_enough(node, &params, &limits, &mut fetch_context, phase).await;
-    if let Some(skipped_wait) = skipped_wait
-        && !is_enough(&pass, &limits)
-    {
-        *skipped_wait = max_wait;
-    }
+    let parked = ParkedFetch::new(body, context.version);
+    let mut pass =
+        read_until_enough(node, &params, &limits, &mut fetch_context, parked, phase).await;
     // One follower carries the records of all producers, so an equal share of the time would let it fall behind.
     if params.follower().is_some() && pass.bytes > 0 {
         node.env.prioritize_task();
@@ -228,6 +216,7 @@ async fn read_until_enough<E: Env>(
     params: &FetchParams,
     limits: &FetchWait,
     fetch_context: &mut FetchContext,
+    mut parked: ParkedFetch,
     phase: &mut PhaseWatch,
 ) -> FetchPass<FileOf<E>> {
     let mut pass = pass::read(node, params, fetch_context, Vec::new()).await;
@@ -250,6 +239,7 @@ async fn read_until_enough<E: Env>(
     let mut is_late = false;
     loop {
         waiter.reset();
+        parked.resume(fetch_context);
         pass = pass::read(node, params, fetch_context, pass.without_records()).await;
         if is_enough(&pass, limits) || is_late && !is_waiting_for_tier(&pass) {
             return pass;
@@ -257,7 +247,7 @@ async fn read_until_enough<E: Env>(
         // Bytes are counted when they are appended, but become visible only later. If the fetch was woken before all of them were
         // visible, the rest is not counted again. So after such a wake-up the fetch reads again after any progress.
         let missing = if woken_early || is_late { 1 } else { limits.min_bytes.max(1) - pass.bytes };
-        pass.drop_records();
+        parked.park(&node.waiting_memory, fetch_context, &mut pass);
         tokio::select! {
             biased;
             () = waiter.arrived(i64::try_from(missing).unwrap_or(i64::MAX)) => woken_early = true,
@@ -273,6 +263,7 @@ async fn read_until_enough<E: Env>(
             () = reached(phase, NodePhase::Draining) => break,
         }
     }
+    parked.resume(fetch_context);
     // Read once more. Records that stay below `min.bytes` have woken nobody, and would otherwise wait for the end of the next fetch.
     // Downloads from the tier may also have begun to queue for memory or quota, which changes the response.
     pass::read(node, params, fetch_context, pass.without_records()).await

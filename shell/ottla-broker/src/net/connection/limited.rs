@@ -5,7 +5,6 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
 
-use ottla_client::wait_report::WaitCause;
 use ottla_env::Env;
 use ottla_metadata::quota::QuotaKind;
 use ottla_protocol::{ApiKey, Str};
@@ -66,7 +65,9 @@ impl<E: Env> ClientConnection<E> {
         }
         if throttle.wait_ms > 0 {
             let wait = Duration::from_millis(throttle.wait_ms.unsigned_abs().into());
-            self.mute(wait, WaitCause::Quota);
+            self.muted_until = Some(env.now() + wait);
+            self.socket.meter.set_muted(true);
+            self.socket.release_memory();
         }
         quotas.is_exempt = throttle.is_exempt;
         self.quotas = Some(quotas);

@@ -1,8 +1,5 @@
 //! The waits of a connection: for the client, for committed records, for deadlines, and for the node's shutdown.
 
-use std::time::Duration;
-
-use ottla_client::wait_report::WaitCause;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 use tokio::sync::Notify;
@@ -168,13 +165,6 @@ impl<E: Env> ClientConnection<E> {
             && self.muted_until.is_none()
     }
 
-    /// Leaves the connection unread for some time.
-    pub(super) fn mute(&mut self, duration: Duration, cause: WaitCause) {
-        self.muted_until = Some(self.node.env.now() + duration);
-        self.socket.meter.set_muted(Some(cause));
-        self.socket.release_memory();
-    }
-
     fn note(&mut self, moved: Moved) {
         self.note_unread(moved.sent);
         if moved.received + moved.sent > 0 {
@@ -228,7 +218,7 @@ impl<E: Env> ClientConnection<E> {
             return Err(ConnectionEnd::Idle);
         }
         if self.muted_until.take_if(|until| *until <= now).is_some() {
-            self.socket.meter.set_muted(None);
+            self.socket.meter.set_muted(false);
             self.active_at = now;
         }
         if self.is_stalled(now) {

@@ -132,3 +132,26 @@ fn the_control_plane_has_timers_and_disk_threads_while_all_others_are_blocked() 
     });
     assert_eq!(ended.unwrap(), Ok(()));
 }
+
+#[test]
+fn all_long_turns_share_one_thread_for_each_of_the_runtime_and_lose_no_wake_up() {
+    let (sender, threads) = mpsc::channel();
+    crate::os::run(Some(1), async move |env| {
+        let tasks = Vec::from_iter((0..20).map(|_| {
+            let own = env.clone();
+            let sender = sender.clone();
+            env.spawn_for_client("long", async move {
+                for _ in 0..20 {
+                    own.begin_turn(LONG_TURN).await;
+                    sender.send(std::thread::current().name().map(str::to_owned)).unwrap();
+                    own.run_blocking(|| ()).await.unwrap();
+                }
+            })
+        }));
+        for task in tasks {
+            task.await.unwrap();
+        }
+    })
+    .unwrap();
+    assert_eq!(Vec::from_iter(threads.try_iter().flatten()), ["ottla-long-0"; 400]);
+}
