@@ -5,11 +5,13 @@ use ottla_protocol::records::BatchOptions;
 
 use super::most_data::{client_of, index_of, until, write};
 use super::*;
+use crate::metadata::set;
 use crate::world::{batch, produce_request};
 
 const ROLES: [&str; 3] = ["controller", "broker", "broker"];
 const DEPOSED: i32 = 2;
 const SUCCESSOR: i32 = 3;
+const TOPIC: i8 = 2;
 
 async fn start(cluster: &Cluster) -> Vec<Node<SimEnv>> {
     let nodes = cluster.start().await;
@@ -59,12 +61,11 @@ fn a_truncation_of_acknowledged_records_is_counted() {
 }
 
 #[test]
-fn the_answer_to_a_heartbeat_ends_the_acknowledgements_before_the_metadata_does() {
+fn a_leader_that_is_deposed_during_its_sync_refuses_the_records_and_can_lead_again() {
     Cluster::new(2, &ROLES).run(async |cluster| {
         let _nodes = start(cluster).await;
         let [deposed, successor] = [1, 2].map(|at| cluster.machines[at].name());
         cluster.sim.cut(deposed, successor);
-        // The records are synced first, and the metadata that deposes the leader after them.
         let disk = cluster.sim.disk(deposed);
         disk.set_latency(Duration::from_secs(4), Duration::from_secs(4));
         let codes = tokio::join!(biased; write_early(cluster, DEPOSED), unregister(cluster));
@@ -83,10 +84,27 @@ fn the_answer_to_a_heartbeat_ends_the_acknowledgements_before_the_metadata_does(
 fn a_committed_batch_is_acknowledged_although_its_leader_is_fenced() {
     Cluster::new(3, &ROLES).run(async |cluster| {
         let _nodes = start(cluster).await;
-        // The follower has the records long before the leader's own sync ends.
-        let disk = cluster.sim.disk(cluster.machines[index_of(DEPOSED)].name());
-        disk.set_latency(Duration::from_secs(4), Duration::from_secs(4));
-        let codes = tokio::join!(biased; write_early(cluster, DEPOSED), unregister(cluster));
+        let deposed = cluster.machines[index_of(DEPOSED)].name();
+        let sync = Duration::from_millis(100);
+        cluster.sim.disk(deposed).set_latency(sync, sync);
+        let replace = async {
+            // The follower has the records by then, and the response waits for the leader's own sync.
+            cluster.sim.sleep(sync / 2).await;
+            cluster.sim.starve(deposed);
+            // The sync of this change also commits the records.
+            let change = set(TOPIC, "t", "retention.ms", "-1");
+            assert_eq!(
+                client_of(cluster, SUCCESSOR).await.call(1, &change).await.responses[0].error_code,
+                0
+            );
+            cluster.sim.sleep(sync * 10).await;
+            let code = unregister(cluster).await;
+            until(cluster, SUCCESSOR, SUCCESSOR, 1).await;
+            cluster.sim.sleep(sync * 10).await;
+            cluster.sim.end_starvation(deposed);
+            code
+        };
+        let codes = tokio::join!(biased; write_early(cluster, DEPOSED), replace);
         assert_eq!(codes, (0, 0));
     });
 }
