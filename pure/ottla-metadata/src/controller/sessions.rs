@@ -13,6 +13,9 @@ pub(super) struct BrokerSession {
     last_contact_ms: i64,
     /// Offset of the last metadata record that the broker has applied. -1 until it reports one.
     metadata_offset: i64,
+    /// The offset of the next record at the last time that the broker was unfenced, or -1. If it is fenced now, the records that
+    /// have fenced it begin there.
+    unfenced_until: i64,
     /// The broker may stop once all other brokers have applied the record at this offset.
     shutdown_offset: Option<i64>,
     /// The broker runs in this process, so its session never expires.
@@ -25,13 +28,17 @@ pub(super) struct BrokerSessions {
 }
 
 impl BrokerSessions {
-    /// Starts a session for each broker that is new or has a new epoch.
-    pub(super) fn follow(&mut self, brokers: &Brokers, now_ms: i64) {
+    /// Starts a session for each broker that is new or has a new epoch. Call it before each decision.
+    pub(super) fn follow(&mut self, brokers: &Brokers, next_offset: i64, now_ms: i64) {
         self.by_broker.retain(|id, session| {
             brokers.get(*id).is_some_and(|broker| broker.epoch == session.epoch)
         });
         for broker in brokers.iter() {
-            self.by_broker.entry(broker.id).or_insert_with(|| BrokerSession::fresh(broker, now_ms));
+            let fresh = || BrokerSession::fresh(broker, now_ms);
+            let session = self.by_broker.entry(broker.id).or_insert_with(fresh);
+            if !broker.fenced {
+                session.unfenced_until = next_offset;
+            }
         }
     }
 
@@ -41,6 +48,7 @@ impl BrokerSessions {
             epoch,
             last_contact_ms: now_ms,
             metadata_offset: -1,
+            unfenced_until: -1,
             shutdown_offset: None,
             is_own,
         };
@@ -54,6 +62,17 @@ impl BrokerSessions {
             if fenced {
                 session.shutdown_offset = None;
             }
+        }
+    }
+
+    /// The offset up to which a broker must have applied the metadata before it may serve: its registration, and its own fence.
+    ///
+    /// A broker that was cut off may send heartbeats again long before it has the metadata. If the first of them unfenced it, no
+    /// response would ever tell it of its fence, and it would go on acknowledging records for partitions that others lead by now.
+    pub(super) fn offset_needed(&self, broker: &BrokerRegistration) -> i64 {
+        match self.by_broker.get(&broker.id) {
+            Some(session) if broker.fenced => session.unfenced_until.max(broker.epoch),
+            _ => broker.epoch,
         }
     }
 
@@ -122,6 +141,7 @@ impl BrokerSession {
             epoch: broker.epoch,
             last_contact_ms: now_ms,
             metadata_offset: -1,
+            unfenced_until: -1,
             shutdown_offset: None,
             is_own: false,
         }

@@ -70,7 +70,7 @@ impl ControllerSoftState {
     /// Updates the state from the time and the image. At the first call all sessions start, and all brokers
     /// and partitions are marked to be checked.
     pub(super) fn follow(&mut self, image: &MetadataImage, now_ms: i64) {
-        self.sessions.follow(&image.brokers, now_ms);
+        self.sessions.follow(&image.brokers, image.next_offset, now_ms);
         self.unfinished.mark_all(&image.brokers);
         let clocks = self.clocks.get_or_insert(Clocks::new(now_ms));
         if !move_throttle::is_idle(image) {

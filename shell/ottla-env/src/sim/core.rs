@@ -116,6 +116,8 @@ pub(super) struct SimMachine {
     pub(super) paused: Option<BTreeSet<TaskId>>,
     /// `Some` while the data plane gets no processor time: its tasks that are ready to run.
     pub(super) starved: Option<BTreeSet<TaskId>>,
+    /// If set, the tasks of this name are starved instead of the data plane.
+    pub(super) starved_task: Option<&'static str>,
     pub(super) lookup_delay: Duration,
     /// The addresses that the running process has looked up.
     pub(super) addresses: AddressCache,
@@ -196,10 +198,14 @@ impl SimWorld {
 
     /// Whether the task must wait because its machine is paused or starved. If so, it is remembered.
     fn is_held(&mut self, id: TaskId) -> bool {
-        let Some(&mut TaskSlot { node, threads, .. }) = self.task(id) else { return false };
+        let Some(&mut TaskSlot { node, name, threads, .. }) = self.task(id) else { return false };
         let held = match self.node(node) {
             SimMachine { paused: Some(held), .. } => held,
-            SimMachine { starved: Some(held), .. } if threads == TaskThreads::DataPlane => held,
+            SimMachine { starved: Some(held), starved_task, .. }
+                if starved_task.map_or(threads == TaskThreads::DataPlane, |task| task == name) =>
+            {
+                held
+            }
             _ => return false,
         };
         held.insert(id);

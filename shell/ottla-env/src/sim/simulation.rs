@@ -84,6 +84,7 @@ impl Sim {
             clock,
             paused: None,
             starved: None,
+            starved_task: None,
             lookup_delay: Duration::ZERO,
             addresses: AddressCache::default(),
             failure: NodeFailure::new(),
@@ -272,9 +273,17 @@ impl Sim {
     pub fn starve(&self, name: &str) {
         let node = self.named(name);
         self.core.lock().node(node).starved.get_or_insert_default();
+        self.core.lock().node(node).starved_task = None;
     }
 
-    /// Ends the effect of [`Sim::starve`].
+    /// Stops only the machine's tasks of one name, as if they had a long backlog.
+    pub fn starve_task(&self, name: &str, task: &'static str) {
+        self.starve(name);
+        let node = self.named(name);
+        self.core.lock().node(node).starved_task = Some(task);
+    }
+
+    /// Ends the effect of [`Sim::starve`] or [`Sim::starve_task`].
     pub fn end_starvation(&self, name: &str) {
         self.core.end_starvation(self.named(name));
     }

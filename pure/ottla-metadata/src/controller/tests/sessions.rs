@@ -69,6 +69,20 @@ fn a_broker_without_heartbeats_is_fenced_when_its_session_expires() {
     assert_eq!(world.led("t"), (2, vec![2, 0], 1));
 }
 
+#[test]
+fn a_broker_stays_fenced_until_it_has_read_its_fence() {
+    let mut world = World::cluster(3);
+    world.topic_on("t", &[&[1, 2, 0]]);
+    let unaware = world.heartbeat(1);
+    world.wait(TIMEOUT_MS - 1, &[0, 2]);
+    world.wait(2, &[0, 2]);
+    let aware = world.heartbeat(1);
+    world.topic_on("later", &[&[2, 0]]);
+    let responses = [unaware.clone(), unaware, aware].map(|request| world.send(request));
+    let states = responses.map(|response| (response.is_fenced, response.is_caught_up));
+    assert_eq!(states, [(true, false), (true, false), (false, true)]);
+}
+
 /// Goal: a broker whose process is known to be gone is fenced at once. A late report about the old process
 /// does not affect the new one.
 #[test]

@@ -209,6 +209,16 @@ async fn directory_fails<E: Env>(driver: &LifecycleDriver<E>, reported: usize) {
     driver.env.sleep(EAGER_PAUSE).await;
 }
 
+/// Completes when this broker has applied more metadata than `insufficient`, with which the controller has kept it fenced.
+async fn catches_up<E: Env>(driver: &LifecycleDriver<E>, insufficient: Option<i64>) {
+    match insufficient {
+        Some(offset) if driver.metadata.applied_to(offset + 1).await.is_ok() => {
+            driver.env.sleep(EAGER_PAUSE).await;
+        }
+        _ => std::future::pending().await,
+    }
+}
+
 /// Sends heartbeats until the node stops. A node that cannot follow the metadata sends none, so that others take over
 /// its partitions.
 pub(super) async fn run<E: Env>(driver: Arc<LifecycleDriver<E>>) {
@@ -225,6 +235,7 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
     let mut silent_since = None;
     let mut slow_disks = SlowDisks::default();
     let mut reported_dirs = 0;
+    let mut insufficient_metadata = None;
     loop {
         let is_leaving = *wants_shutdown.borrow_and_update();
         let pause = if is_leaving { EAGER_PAUSE } else { driver.interval() };
@@ -234,6 +245,7 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
             () = other_broker_stops(&mut images, driver.node.node_id) => {}
             () = reports_due(&driver) => {}
             () = directory_fails(&driver, reported_dirs) => {}
+            () = catches_up(&driver, insufficient_metadata.take()) => {}
             () = driver.env.sleep(pause) => {}
         }
         let failed_dirs = driver.data_dirs.offline().len();
@@ -248,6 +260,7 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
         }
         slow_disks.check(driver.env.now(), driver.node.node_id, &driver.data_dirs);
         let wants_shutdown_now = *driver.wants_shutdown.borrow();
+        let applied = driver.metadata.applied();
         let answer = driver.send_heartbeat(wants_shutdown_now).await;
         match (&answer, silent_since) {
             (None, None) => {
@@ -268,6 +281,7 @@ async fn send_all<E: Env>(driver: Arc<LifecycleDriver<E>>) {
         let Some(answer) = answer else { continue };
         if answer.error_code == 0 {
             reported_dirs = failed_dirs;
+            insufficient_metadata = (!answer.is_caught_up).then_some(applied);
         }
         if is_stale(&answer) {
             registration::register_again(&driver).await;

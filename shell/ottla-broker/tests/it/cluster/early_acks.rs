@@ -81,6 +81,23 @@ fn a_leader_that_is_deposed_during_its_sync_refuses_the_records_and_can_lead_aga
 }
 
 #[test]
+fn a_replaced_leader_whose_metadata_lags_learns_it_from_its_next_heartbeat() {
+    Cluster::new(4, &ROLES).run(async |cluster| {
+        let _nodes = start(cluster).await;
+        let [controller, deposed] = [0, 1].map(|at| cluster.machines[at].name());
+        cluster.sim.starve_task(deposed, "metadata");
+        cluster.sim.cut(deposed, controller);
+        until(cluster, SUCCESSOR, SUCCESSOR, 1).await;
+        assert_eq!(write_early(cluster, DEPOSED).await, 0, "nobody has told it");
+        cluster.sim.heal(deposed, controller);
+        cluster.sim.sleep(Duration::from_secs(10)).await;
+        assert_eq!(write_early(cluster, DEPOSED).await, ErrorCode::NotLeaderOrFollower.code());
+        cluster.sim.end_starvation(deposed);
+        until(cluster, SUCCESSOR, SUCCESSOR, 2).await;
+    });
+}
+
+#[test]
 fn a_committed_batch_is_acknowledged_although_its_leader_is_fenced() {
     Cluster::new(3, &ROLES).run(async |cluster| {
         let _nodes = start(cluster).await;
