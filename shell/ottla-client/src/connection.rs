@@ -127,6 +127,7 @@ impl<E: Env> Connection<E> {
         let limit = options.connect_timeout;
         let opened = env.timeout(limit, Self::open_without_login(env, &peer, options, security));
         let connection = opened.await.unwrap_or_else(|_| Err(no_answer(address, limit)))?;
+        peer.close_if_moved(&connection);
         if security.login.is_none() && security.token.is_none() {
             return Ok(connection);
         }

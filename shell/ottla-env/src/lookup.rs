@@ -4,7 +4,8 @@
 //! share, and which finishes even if they give up. While it is late or fails, callers get the last good addresses.
 //!
 //! Such an address may belong to nobody by now, or to another machine. So a refusal there does not prove that a peer is dead, and
-//! the check for that takes only [`prompt`] answers. Otherwise a node that has only moved would be fenced.
+//! the check for that takes only [`prompt`] answers. Otherwise a node that has only moved would be fenced. And a connection there
+//! must end once [`HostAddresses::replaced`] completes. Otherwise a follower could go on fetching from the wrong broker for ever.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, mpsc, watch};
 
 use crate::Env;
 use crate::time::MonoTime;
@@ -32,7 +33,8 @@ pub async fn addresses<E: Env>(
         return Ok(HostAddresses { sockets: env.resolve(host, port).await?, unconfirmed: None });
     };
     let survives_failure = fallback == AddressFallback::WhileLateOrFailing;
-    let last_good = known.last_good.take_if(|_| survives_failure || !known.has_failed_since);
+    let is_recent = known.confirmed_at.is_some_and(|at| env.now().since(at) <= CLIENT_AGE_MAX);
+    let last_good = if survives_failure || is_recent { known.last_good.take() } else { None };
     let found = tokio::select! {
         biased;
         found = wait_for(&mut known.outcome) => Some(found),
@@ -43,7 +45,7 @@ pub async fn addresses<E: Env>(
         Some(Err(error)) if !survives_failure || last_good.is_none() => Err(error),
         _ => Ok(HostAddresses {
             sockets: with_port(last_good.unwrap_or_default(), port),
-            unconfirmed: Some(known),
+            unconfirmed: Some((host.to_owned(), known)),
         }),
     }
 }
@@ -51,20 +53,17 @@ pub async fn addresses<E: Env>(
 /// When a caller takes the last good addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddressFallback {
-    /// For a client. If a name is gone, its address may pass to a node of another cluster, which would take the client's records.
+    /// For a client: only if the previous lookup gave them, at most 30 s ago. A name may have moved to another cluster, or its
+    /// address may have, and the wrong cluster would take the client's records.
     WhileLate,
     /// For a node. Its requests name their cluster or their topics' ids, so a stranger rejects them.
     WhileLateOrFailing,
 }
 
-/// Returns the addresses of `host` if the name servers give them within a second. A slower answer may be outdated.
+/// Returns the addresses of `host` if the name servers give them within a second. A slower answer may be outdated. It shares no
+/// lookup, because one that has lost a packet would delay a failover.
 pub async fn prompt<E: Env>(env: &E, host: &str, port: u16) -> Option<Vec<SocketAddr>> {
-    let Some(mut known) = join_lookup(env, host) else {
-        return env.timeout(PROMPT_MAX, env.resolve(host, port)).await.ok()?.ok();
-    };
-    let left = (known.began + PROMPT_MAX).since(env.now());
-    let found = env.timeout(left, wait_for(&mut known.outcome)).await.ok()?;
-    Some(with_port(found.ok()?, port))
+    env.timeout(PROMPT_MAX, env.resolve(host, port)).await.ok()?.ok()
 }
 
 /// Begins a lookup without waiting for it, so that `host` has a last good address when it is first needed.
@@ -75,8 +74,8 @@ pub fn prefetch<E: Env>(env: &E, host: &str) {
 /// The result of [`addresses`].
 pub struct HostAddresses {
     sockets: Vec<SocketAddr>,
-    /// The lookup that was late or has failed, if these are the last good addresses.
-    unconfirmed: Option<KnownHost>,
+    /// The host and its lookup that was late or has failed, if these are the last good addresses.
+    unconfirmed: Option<(String, KnownHost)>,
 }
 
 impl HostAddresses {
@@ -93,7 +92,7 @@ impl HostAddresses {
     pub async fn connect<E: Env>(&self, env: &E) -> io::Result<E::Stream> {
         let attempt = async {
             let stream = connect_to_first(env, &self.sockets).await;
-            if let (Err(_), Some(mut known)) = (&stream, self.unconfirmed.clone()) {
+            if let (Err(_), Some((_, mut known))) = (&stream, self.unconfirmed.clone()) {
                 let left = (known.began + PROMPT_MAX).since(env.now());
                 let _either = env.timeout(left, wait_for(&mut known.outcome)).await;
             }
@@ -101,18 +100,25 @@ impl HostAddresses {
         };
         tokio::select! {
             biased;
-            sockets = self.replaced() => connect_to_first(env, &sockets).await,
+            sockets = self.replaced(env) => connect_to_first(env, &sockets).await,
             stream = attempt => stream,
         }
     }
 
-    /// Completes if a late lookup finds that the host has other addresses, and returns those.
-    async fn replaced(&self) -> Vec<SocketAddr> {
-        if let (Some(mut known), Some(first)) = (self.unconfirmed.clone(), self.sockets.first())
-            && let Ok(found) = wait_for(&mut known.outcome).await
-            && !found.iter().any(|new| new.ip() == first.ip())
-        {
-            return with_port(found, first.port());
+    /// Completes if these are old addresses and the next successful lookup finds others, and returns those.
+    pub async fn replaced<E: Env>(&self, env: &E) -> Vec<SocketAddr> {
+        if let (Some((host, known)), Some(first)) = (&self.unconfirmed, self.sockets.first()) {
+            let mut outcome = wait_for(&mut known.outcome.clone()).await;
+            let found = loop {
+                if let Ok(found) = outcome {
+                    break found;
+                }
+                env.sleep(RETRY_PAUSE).await;
+                outcome = current(env, host, 0).await;
+            };
+            if !found.iter().any(|new| new.ip() == first.ip()) {
+                return with_port(found, first.port());
+            }
         }
         std::future::pending().await
     }
@@ -126,15 +132,18 @@ pub struct AddressCache(Arc<Mutex<BTreeMap<String, KnownHost>>>);
 struct KnownHost {
     /// The result of the newest successful lookup before the one in `outcome`.
     last_good: Option<Vec<SocketAddr>>,
-    /// Whether a lookup has failed after that one.
-    has_failed_since: bool,
+    /// The end of that lookup. `None` if another one has failed since.
+    confirmed_at: Option<MonoTime>,
     /// The start of the newest lookup.
     began: MonoTime,
     outcome: LookupOutcome,
+    /// Notified when another caller joins that lookup.
+    joined: Arc<Notify>,
 }
 
-/// `None` while the lookup runs.
-type LookupOutcome = watch::Receiver<Option<io::Result<Vec<SocketAddr>>>>;
+/// The addresses, and the time at which they came. `None` while the lookup runs.
+type LookupState = Option<io::Result<(Vec<SocketAddr>, MonoTime)>>;
+type LookupOutcome = watch::Receiver<LookupState>;
 
 /// Returns the lookup of `host` that is running, or begins one. `None` if `host` needs no name server, or `env` has no cache.
 fn join_lookup<E: Env>(env: &E, host: &str) -> Option<KnownHost> {
@@ -144,31 +153,69 @@ fn join_lookup<E: Env>(env: &E, host: &str) -> Option<KnownHost> {
     let began = env.now();
     let mut hosts = env.address_cache()?.0.lock();
     let mut last_good = None;
-    let mut has_failed_since = false;
+    let mut confirmed_at = None;
     if let Some(known) = hosts.get(host) {
         let has_task = known.outcome.has_changed().is_ok();
         last_good = match &*known.outcome.borrow() {
-            None if has_task => return Some(known.clone()),
-            Some(Ok(found)) => Some(found.clone()),
-            None | Some(Err(_)) => {
-                has_failed_since = true;
-                known.last_good.clone()
+            None if has_task => {
+                known.joined.notify_one();
+                return Some(known.clone());
             }
+            Some(Ok((found, ended))) => {
+                confirmed_at = Some(*ended);
+                Some(found.clone())
+            }
+            None | Some(Err(_)) => known.last_good.clone(),
         };
     } else if hosts.len() >= HOSTS_MAX {
         let oldest = hosts.values().map(|known| known.began).min();
         hosts.retain(|_, known| Some(known.began) != oldest);
     }
     let (sender, outcome) = watch::channel(None);
-    let known = KnownHost { last_good, has_failed_since, began, outcome };
+    let known = KnownHost { last_good, confirmed_at, began, outcome, joined: Arc::default() };
     hosts.insert(host.to_owned(), known.clone());
     drop(hosts);
-    let own = env.clone();
-    let host = host.to_owned();
-    drop(env.spawn("lookup", async move {
-        sender.send_replace(Some(resolve_in_time(&own, &host, 0).await));
-    }));
+    drop(env.spawn(
+        "lookup",
+        run_lookup(env.clone(), host.to_owned(), sender, Arc::clone(&known.joined)),
+    ));
     Some(known)
+}
+
+/// Publishes the first answer for `host`. It asks again for new callers, and now and then while callers wait, because one lost packet or one query for a
+/// name that did not exist yet would otherwise delay all of them.
+async fn run_lookup<E: Env>(
+    env: E,
+    host: String,
+    state: watch::Sender<LookupState>,
+    joined: Arc<Notify>,
+) {
+    let (answers, mut answered) = mpsc::channel(1);
+    let mut queries = 0;
+    let mut has_new_caller = true;
+    // The first query has a time limit, so this loop ends.
+    let found = loop {
+        // One receiver is the cache's.
+        if queries < QUERIES_MAX && (has_new_caller || state.receiver_count() > 1) {
+            queries += 1;
+            let own = env.clone();
+            let host = host.clone();
+            let answers = answers.clone();
+            drop(env.spawn("lookup", async move {
+                let _late = answers.try_send(resolve_in_time(&own, &host, 0).await);
+            }));
+        }
+        let pause = async {
+            env.sleep(RETRY_PAUSE).await;
+            env.timeout(QUERY_PAUSE - RETRY_PAUSE, joined.notified()).await.is_ok()
+        };
+        tokio::select! {
+            biased;
+            Some(found) = answered.recv() => break found,
+            has_joined = pause => has_new_caller = has_joined,
+        }
+    };
+    state.send_replace(Some(found.map(|found| (found, env.now()))));
 }
 
 /// Asks the name servers, with a time limit. It never returns old addresses, so it suits a peer that cannot prove who it is.
@@ -206,7 +253,7 @@ pub async fn connect_to_first<E: Env>(env: &E, sockets: &[SocketAddr]) -> io::Re
 
 async fn wait_for(outcome: &mut LookupOutcome) -> io::Result<Vec<SocketAddr>> {
     match outcome.wait_for(Option::is_some).await.as_deref() {
-        Ok(Some(Ok(found))) => Ok(found.clone()),
+        Ok(Some(Ok((found, _)))) => Ok(found.clone()),
         Ok(Some(Err(error))) => Err(io::Error::new(error.kind(), error.to_string())),
         Ok(None) | Err(_) => Err(io::Error::other("the lookup was stopped")),
     }
@@ -220,6 +267,13 @@ fn with_port(mut sockets: Vec<SocketAddr>, port: u16) -> Vec<SocketAddr> {
 /// Far more than a working name server needs, and far less than an election.
 const LATE_AFTER: Duration = Duration::from_millis(100);
 const PROMPT_MAX: Duration = Duration::from_secs(1);
+/// The least pause between two queries of one lookup, and the pause after a failed lookup while an old address is in use.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The longest pause between the queries of one lookup, and their number. Each occupies a thread.
+const QUERY_PAUSE: Duration = Duration::from_secs(2);
+const QUERIES_MAX: usize = 16;
+/// The time for which a Java client keeps an answer (`networkaddress.cache.ttl`).
+const CLIENT_AGE_MAX: Duration = Duration::from_secs(30);
 /// glibc waits 5 s for a dead name server, and a pod tries each name with up to six search domains first.
 const LOOKUP_MAX: Duration = Duration::from_secs(45);
 /// Beyond this number, the host that was looked up least recently is forgotten.

@@ -12,7 +12,7 @@ use super::overlap::overlapped;
 use crate::client::{Lane, Target};
 use crate::error::{Error, Result};
 
-/// Time limit for a broker's response.
+/// Time limit for a broker's response. The lookup of its name does not count.
 const ANSWER_MAX: Duration = Duration::from_secs(4);
 
 /// The brokers that have failed, each with its first error.
@@ -48,6 +48,7 @@ impl<E: Env> Admin<E> {
         broker: i32,
         request: &R,
     ) -> Result<R::Response> {
+        self.client.look_up_unless_connected(broker).await?;
         let call =
             self.client.call(Target::Broker(broker), Lane::default(), request, Duration::ZERO);
         self.client.env().timeout(ANSWER_MAX, call).await.unwrap_or_else(|_| {

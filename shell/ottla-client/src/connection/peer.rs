@@ -1,11 +1,13 @@
 //! The two steps from `host:port` to a socket. They are separate, because only the second has the connection's time limit.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_env::lookup::{self, AddressFallback, HostAddresses};
 
+use super::Connection;
 use crate::error::{Error, Result};
 use crate::options::host_and_port;
 
@@ -48,6 +50,29 @@ impl<'a> ResolvedPeer<'a> {
                 Err(Error::Connect { address: address.to_owned(), reason: error.to_string() })
             }
         }
+    }
+
+    /// Ends a connection to an old address when the name servers give another one. Another node may have accepted it.
+    pub(super) fn close_if_moved<E: Env>(self, connection: &Connection<E>) {
+        if self.found.is_current() {
+            return;
+        }
+        let found = self.found;
+        let address = self.address.to_owned();
+        let env = connection.env.clone();
+        let mut ended = connection.waiting.ended.subscribe();
+        let waiting = Arc::downgrade(&connection.waiting);
+        drop(connection.env.spawn("lookup", async move {
+            tokio::select! {
+                biased;
+                _failed_or_dropped = ended.wait_for(|has_ended| *has_ended) => return,
+                _ = found.replaced(&env) => {}
+            }
+            if let Some(waiting) = waiting.upgrade() {
+                let reason = "its host name has another address now".to_owned();
+                waiting.fail(Error::Disconnected { address, reason });
+            }
+        }));
     }
 
     pub(super) async fn connect<E: Env>(&self, env: &E) -> Result<E::Stream> {

@@ -5,6 +5,7 @@
 mod admin;
 mod copiers;
 mod groups;
+mod lookups;
 mod share;
 mod stuck;
 mod surveys;

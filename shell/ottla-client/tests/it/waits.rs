@@ -185,3 +185,12 @@ fn a_fetch_of_old_records_waits_for_the_disk() {
         assert_longest(&watch(world, reading).await.fetch, "disk", 1);
     });
 }
+
+#[test]
+fn a_slow_name_server_leaves_no_broker_out() {
+    World::run_with(7, 1, &[("advertised.listeners", "PLAINTEXT://n1:9092")], async |world| {
+        world.sim.set_lookup_delay("client", Duration::from_secs(5));
+        let waits = Admin::new(world.client()).waits().await.unwrap();
+        assert!(waits.has_reports() && waits.failed.is_empty(), "{waits:?}");
+    });
+}

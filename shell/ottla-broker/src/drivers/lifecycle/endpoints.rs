@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use ottla_config::{Advertised, BrokerConfig, HostPort, NodeListener, is_loopback};
+use ottla_env::lookup::{self, AddressFallback};
 use ottla_env::probe::machine_name;
 use ottla_env::{Env, Stream as _};
 use ottla_metadata::image::ListenerEndpoint;
@@ -52,9 +53,7 @@ impl<E: Env> LifecycleDriver<E> {
         }
         let leader = self.raft.watch().borrow().leader_address.clone();
         for address in quorum_watch::addresses(config).into_iter().chain(leader) {
-            if let Ok(Some(ip)) =
-                self.env.timeout(CONNECT_MAX, self.local_address_towards(&address)).await
-            {
+            if let Some(ip) = self.local_address_towards(&address).await {
                 return ip.to_string();
             }
         }
@@ -70,13 +69,11 @@ impl<E: Env> LifecycleDriver<E> {
     /// The local address of a connection to `address`. `None` if that is on this machine.
     async fn local_address_towards(&self, address: &str) -> Option<IpAddr> {
         let HostPort { host, port } = HostPort::parse(address)?;
-        for address in self.env.resolve(&host, port).await.ok()? {
-            if let Ok(stream) = self.env.connect(address).await {
-                let ip = stream.local_addr().ok()?.ip().to_canonical();
-                return (!ip.is_loopback()).then_some(ip);
-            }
-        }
-        None
+        let found = lookup::addresses(&self.env, &host, port, AddressFallback::WhileLateOrFailing);
+        let found = found.await.ok()?;
+        let stream = self.env.timeout(CONNECT_MAX, found.connect(&self.env)).await.ok()?.ok()?;
+        let ip = stream.local_addr().ok()?.ip().to_canonical();
+        (!ip.is_loopback()).then_some(ip)
     }
 }
 

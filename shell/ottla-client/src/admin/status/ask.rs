@@ -276,8 +276,10 @@ async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
         questions::is_closed(&connection, id),
         questions::build(&connection)
     );
-    if is_other_node {
-        return report_gone(&round, id).await;
+    match is_other_node {
+        Ok(false) => {}
+        Ok(true) => return report_gone(&round, id).await,
+        Err(_silent) => return,
     }
     let contact = Some(NodeContact::Answers);
     let (log_dirs, findings) = log_dirs.unwrap_or_default();

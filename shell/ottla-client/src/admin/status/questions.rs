@@ -60,17 +60,21 @@ pub(super) async fn cluster(peer: &Connection<impl Env>) -> Result<(String, Vec<
 }
 
 /// Whether the peer says that it is not this node of this cluster (KIP-1242). An older broker cannot say so.
-pub(super) async fn is_other_node(peer: &Connection<impl Env>, cluster_id: &Str, id: i32) -> bool {
+pub(super) async fn is_other_node(
+    peer: &Connection<impl Env>,
+    cluster_id: &Str,
+    id: i32,
+) -> Result<bool> {
     if !peer.version_of::<ApiVersionsRequest>().is_ok_and(|version| version >= 5) {
-        return false;
+        return Ok(false);
     }
     let request = ApiVersionsRequest {
         cluster_id: Some(cluster_id.clone()),
         node_id: id,
         ..versions_request()
     };
-    let answer = peer.call(&request, Duration::ZERO).await;
-    answer.is_ok_and(|answer| answer.error_code == ErrorCode::RebootstrapRequired.code())
+    let answer = peer.call(&request, Duration::ZERO).await?;
+    Ok(answer.error_code == ErrorCode::RebootstrapRequired.code())
 }
 
 pub(super) async fn topics(peer: &Connection<impl Env>) -> Result<Cluster> {

@@ -8,6 +8,7 @@ use ottla_client::cluster::Broker;
 use ottla_client::{Admin, Client};
 use ottla_config::http_addresses;
 use ottla_env::os::OsEnv;
+use ottla_env::{Env, lookup};
 use ottla_protocol::{ErrorCode, Str};
 use serde_json::Value;
 
@@ -35,6 +36,12 @@ impl RegistryClient {
         }
         let brief = ClusterFlags { timeout: flags.timeout.min(BROKER_WAIT_MAX), ..flags.clone() };
         let bootstrap = flags.chosen()?.bootstrap;
+        if self.is_guessed {
+            // The guessed registry has the same host, so the command must wait for slow name servers anyway.
+            let host = bootstrap_host(&bootstrap).trim_matches(['[', ']']);
+            let found = lookup::current(&self.env, host, 0);
+            let _reported_below = self.env.timeout(flags.timeout, found).await;
+        }
         match brief.connect(self.env.clone()).await {
             Ok(client) if self.is_guessed => self.located_by(&client).await,
             Ok(client) => match self.check_cluster(&client).await {
