@@ -79,6 +79,10 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static {
     fn set_receive_low_watermark(&self, _bytes: usize) -> io::Result<()> {
         Ok(())
     }
+    /// The written bytes that the peer's machine has not received yet (SIOCOUTQ). `None` if the stream cannot tell.
+    fn send_queue_bytes(&self) -> Option<usize> {
+        None
+    }
     /// A handle with which another task can end this connection, also while the stream's own task is stuck in a system call.
     /// It does nothing after the stream was split or dropped. `None` if the stream cannot offer that.
     fn disconnector(&mut self) -> Option<Disconnector> {

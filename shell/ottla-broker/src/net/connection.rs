@@ -355,10 +355,6 @@ impl<E: Env> ClientConnection<E> {
         let body = unpinned(body);
         self.request_memory.iter_mut().for_each(|memory| memory.shrink_to(body.len()));
         self.settle().await?;
-        // No timer of this connection runs while the request waits.
-        if self.unread.is_some() {
-            self.socket.outgoing.detach();
-        }
         if body.len() >= LONG_REQUEST_BYTES {
             self.node.env.begin_turn(LONG_TURN).await;
         }

@@ -129,6 +129,11 @@ impl<F: File> Outgoing<F> {
         self.bytes - self.file_bytes
     }
 
+    /// Whether a part of a file is unsent, or a chunk that was too large to be copied.
+    pub(crate) fn has_large_chunks(&self) -> bool {
+        !self.chunks.is_empty()
+    }
+
     /// Whether [`Outgoing::detach`] has nothing to do.
     pub(crate) fn is_detached(&self) -> bool {
         self.shared_chunks == 0 || self.chunks.is_empty()

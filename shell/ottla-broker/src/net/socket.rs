@@ -35,6 +35,8 @@ pub(crate) struct Socket<S: Stream> {
     pub(crate) outgoing: Outgoing<S::File>,
     /// The memory of `outgoing` after the last attempt to send.
     unsent_memory: MemoryCharge,
+    /// The last exchange was cancelled while bytes had arrived for which the budget had no memory.
+    lacks_memory: bool,
     /// The client closed its side of the connection.
     pub(crate) ended: bool,
 }
@@ -83,6 +85,7 @@ impl<S: Stream> Socket<S> {
             meter,
             outgoing: Outgoing::default(),
             unsent_memory,
+            lacks_memory: false,
             ended: false,
         }
     }
@@ -115,9 +118,10 @@ impl<S: Stream> Socket<S> {
         self.intake.is_partial()
     }
 
-    /// Whether a partly received request occupies memory while other connections wait for some.
+    /// Whether a partly received request occupies memory while other connections wait for some. If this one waits too, then
+    /// the node delays it and not its client.
     pub(crate) fn starves_others(&self) -> bool {
-        self.intake.starves_others()
+        !self.lacks_memory && self.intake.starves_others()
     }
 
     /// Sends queued responses. Waits until it can send or receive more. Cancel-safe.
@@ -126,6 +130,7 @@ impl<S: Stream> Socket<S> {
         may_receive: bool,
         frame_max: usize,
     ) -> Result<Moved, SocketError> {
+        self.lacks_memory = false;
         let sent = self.send()?;
         if sent > 0 && self.outgoing.is_empty() {
             return Ok(Moved { received: 0, sent });
@@ -152,6 +157,11 @@ impl<S: Stream> Socket<S> {
                 Ok(Moved { received: self.receive(frame_max).await?, sent })
             }
         }
+    }
+
+    /// See [`Stream::send_queue_bytes`].
+    pub(super) fn send_queue_bytes(&self) -> usize {
+        self.stream.send_queue_bytes().unwrap_or(0)
     }
 
     /// Whether the next wait may miss bytes of a large request, because they stay below the low watermark.
@@ -243,6 +253,7 @@ impl<S: Stream> Socket<S> {
             let mut wait = None;
             let timed = poll_fn(|cx| {
                 let polled = buffer.as_mut().poll(cx);
+                self.lacks_memory = polled.is_pending();
                 if polled.is_pending() && wait.is_none() {
                     wait = self.meter.begin_wait(WaitCause::Memory);
                 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_env::sim::SimEnv;
+use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::messages::fetch_request::FetchPartition;
-use ottla_protocol::messages::{DeleteTopicsRequest, FetchRequest};
+use ottla_protocol::messages::{DeleteTopicsRequest, FetchRequest, ProduceRequest};
 use ottla_protocol::records::BatchOptions;
 
 use crate::cluster::create_request;
@@ -103,6 +103,36 @@ fn large_requests_that_fill_the_budget_delay_no_small_one() {
 }
 
 #[test]
+fn a_producer_that_waits_for_memory_behind_a_slow_disk_keeps_its_connection() {
+    let sim = Sim::new(7);
+    let env = sim.node("node");
+    let place = Place { ip: env.ip(), env, folder: "/data".into() };
+    sim.block_on(async {
+        let node = start(&place, 1).await;
+        let sync = Duration::from_secs(3);
+        sim.disk("node").set_latency(sync, sync);
+        let records = batch(BatchOptions::default(), &[&"x".repeat(900_000)]);
+        let request = ProduceRequest { timeout_ms: 60_000, ..produce_request("t", records) };
+        let (codes, mut answered) = tokio::sync::mpsc::channel(20);
+        for _ in 0..20 {
+            let mut producer = node.connect().await;
+            let request = request.clone();
+            let codes = codes.clone();
+            node.env.spawn("producer", async move {
+                let response = producer.call(9, &request).await;
+                codes.try_send(response.responses[0].partition_responses[0].error_code).unwrap();
+            });
+        }
+        drop(codes);
+        node.env.sleep(Duration::from_secs(15)).await;
+        sim.disk("node").set_latency(Duration::ZERO, Duration::from_millis(1));
+        for _ in 0..20 {
+            assert_eq!(answered.recv().await, Some(0));
+        }
+    });
+}
+
+#[test]
 fn consumers_that_do_not_read_stay_within_their_allowance_and_keep_their_connections() {
     on_sim(async |place| {
         let node = start(&place, 1).await;
@@ -138,12 +168,15 @@ fn beyond_the_allowance_only_as_many_unread_responses_are_dropped_as_exceed_it()
 fn an_unread_response_does_not_keep_a_deleted_segment() {
     on_sim(async |place| {
         let node = start(&place, 1).await;
-        write(&node, "t", 0, 900_000).await;
+        write(&node, "t", 0, 250_000).await;
+        node.create_topic("empty", &[]).await;
         node.broker.shutdown().await;
         let node = place.start(&BUDGET).await;
-        let mut busy = post_from(&node, 2, &fetch_of(1, 1 << 20)).await;
+        let mut busy = post_from(&node, 3, &fetch_of(1, 1 << 20)).await;
+        let waiting = FetchRequest { max_wait_ms: 600_000, ..fetch::request("empty", 0) };
+        busy[0].post(12, &waiting).await;
         node.env.sleep(Duration::from_secs(60)).await;
-        assert_eq!(count_closed(busy.split_off(1)).await, 0);
+        assert_eq!(count_closed(busy.split_off(2)).await, 0);
         let delete = DeleteTopicsRequest {
             topic_names: vec!["t".into()],
             timeout_ms: 5000,
@@ -151,7 +184,7 @@ fn an_unread_response_does_not_keep_a_deleted_segment() {
         };
         assert_eq!(node.connect().await.call(5, &delete).await.responses[0].error_code, 0);
         node.env.sleep(Duration::from_secs(120)).await;
-        assert_eq!(count_closed(busy).await, 1);
+        assert_eq!(count_closed(busy).await, 2);
     });
 }
 

@@ -224,6 +224,10 @@ impl Stream for OsStream {
             }
         })
     }
+    #[cfg(target_os = "linux")]
+    fn send_queue_bytes(&self) -> Option<usize> {
+        send_queue::bytes(&self.socket)
+    }
     fn disconnector(&mut self) -> Option<Disconnector> {
         let new = || disconnect::SharedDescriptor::new(&self.socket);
         Some(self.shared.get_or_insert_with(new).disconnector())
@@ -261,6 +265,23 @@ mod low_watermark {
             )
         };
         if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod send_queue {
+    //! Binding of SIOCOUTQ, which has the number of TIOCOUTQ: no crate we use has one.
+
+    #![allow(unsafe_code)]
+
+    use std::ffi::c_int;
+    use std::os::fd::AsRawFd;
+
+    pub(super) fn bytes(socket: &impl AsRawFd) -> Option<usize> {
+        let mut bytes: c_int = 0;
+        // SAFETY: the descriptor is open while `socket` is borrowed, and the call writes one `c_int`.
+        let answer = unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+        if answer == 0 { usize::try_from(bytes).ok() } else { None }
     }
 }
 

@@ -19,9 +19,38 @@ pub(crate) enum UnreadHarm {
 /// The state of a connection whose socket has not taken all responses.
 pub(super) struct UnreadResponses {
     pub(super) check_at: MonoTime,
-    /// The time since which the socket has taken less than [`STALL_BYTES`].
+    /// The time since which the client has taken less than [`STALL_BYTES`].
     stalled_since: MonoTime,
     sent_bytes: usize,
+    /// The bytes in the kernel's send queue at the last check.
+    queued_bytes: usize,
+}
+
+impl UnreadResponses {
+    fn new(now: MonoTime) -> UnreadResponses {
+        UnreadResponses {
+            check_at: now + STALL_MAX,
+            stalled_since: now,
+            sent_bytes: 0,
+            queued_bytes: 0,
+        }
+    }
+
+    fn note_sent(&mut self, bytes: usize, now: MonoTime) {
+        self.sent_bytes += bytes;
+        if self.sent_bytes >= STALL_BYTES {
+            self.stalled_since = now;
+            self.sent_bytes = 0;
+        }
+    }
+
+    /// A full socket becomes writable only when a third of its megabytes has drained. So the progress of a client on a slow link
+    /// shows only in the kernel's queue.
+    fn stalled_for(&mut self, queued_bytes: usize, now: MonoTime) -> Duration {
+        self.note_sent(self.queued_bytes.saturating_sub(queued_bytes), now);
+        self.queued_bytes = queued_bytes;
+        now.since(self.stalled_since)
+    }
 }
 
 impl<E: Env> ClientConnection<E> {
@@ -32,16 +61,11 @@ impl<E: Env> ClientConnection<E> {
             return;
         }
         let now = self.node.env.now();
-        let new = UnreadResponses { check_at: now + STALL_MAX, stalled_since: now, sent_bytes: 0 };
-        let unread = self.unread.get_or_insert(new);
+        let unread = self.unread.get_or_insert(UnreadResponses::new(now));
         if !self.socket.outgoing.is_detached() {
             unread.check_at = unread.check_at.min(now + SHARED_MAX);
         }
-        unread.sent_bytes += sent_bytes;
-        if unread.sent_bytes >= STALL_BYTES {
-            unread.stalled_since = now;
-            unread.sent_bytes = 0;
-        }
+        unread.note_sent(sent_bytes, now);
     }
 
     pub(super) fn check_unread(&mut self, now: MonoTime) -> Result<(), ConnectionEnd> {
@@ -49,7 +73,7 @@ impl<E: Env> ClientConnection<E> {
             return Ok(());
         };
         unread.check_at = now + STALL_MAX;
-        let stalled_for = now.since(unread.stalled_since);
+        let stalled_for = unread.stalled_for(self.socket.send_queue_bytes(), now);
         let outgoing = &mut self.socket.outgoing;
         if stalled_for >= STALL_MAX
             && outgoing.memory_bytes() > STALL_BYTES
@@ -69,3 +93,19 @@ impl<E: Env> ClientConnection<E> {
 const SHARED_MAX: Duration = Duration::from_millis(200);
 /// A consumer that pauses for less than this keeps its connection, also on a topic whose segments are often replaced.
 const DELETED_STALL_MAX: Duration = Duration::from_secs(15);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_is_not_stalled_while_the_send_queue_drains() {
+        let mut now = MonoTime::default();
+        let mut unread = UnreadResponses::new(now);
+        let stalled_seconds = [4_000_000, 3_900_000, 3_899_000, 3_899_000].map(|queued_bytes| {
+            now = now + STALL_MAX;
+            unread.stalled_for(queued_bytes, now).as_secs()
+        });
+        assert_eq!(stalled_seconds, [5, 0, 5, 10]);
+    }
+}

@@ -159,8 +159,11 @@ impl<E: Env> ClientConnection<E> {
         Ok(())
     }
 
+    /// Whether the next request may begin. No timer of the connection runs while a request waits, so records that are still unsent
+    /// then could keep buffers of the log and deleted segments for as long as the client likes.
     pub(super) fn has_room(&self) -> bool {
         self.socket.outgoing.bytes() < UNSENT_MAX
+            && !self.socket.outgoing.has_large_chunks()
             && self.unacknowledged.len() < UNACKNOWLEDGED_MAX
             && self.muted_until.is_none()
     }
