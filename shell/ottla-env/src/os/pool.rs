@@ -23,13 +23,14 @@ struct JobQueue {
     closed: bool,
     threads: usize,
     idle_threads: usize,
+    /// The threads that sleep. The last one gets the next job, because its heap and its buffers are still in the caches.
+    sleepers: Vec<Arc<Condvar>>,
 }
 
 struct PoolInner {
     name: &'static str,
     threads_max: usize,
     queue: Mutex<JobQueue>,
-    filled: Condvar,
 }
 
 /// The pool's handle. The threads end after it is dropped.
@@ -44,10 +45,9 @@ impl ThreadPool {
             closed: false,
             threads: 0,
             idle_threads: 0,
+            sleepers: Vec::new(),
         });
-        let pool = ThreadPool {
-            inner: Arc::new(PoolInner { name, threads_max, queue, filled: Condvar::new() }),
-        };
+        let pool = ThreadPool { inner: Arc::new(PoolInner { name, threads_max, queue }) };
         pool.add_thread(&mut pool.inner.queue.lock())?;
         Ok(pool)
     }
@@ -67,8 +67,11 @@ impl ThreadPool {
         if queue.jobs.len() > queue.idle_threads && queue.threads < self.inner.threads_max {
             let _the_others_go_on = self.add_thread(&mut queue);
         }
+        let sleeper = queue.sleepers.pop();
         drop(queue);
-        self.inner.filled.notify_one();
+        if let Some(sleeper) = sleeper {
+            sleeper.notify_one();
+        }
     }
 
     /// Queues `work` immediately, so jobs run in the order of the calls.
@@ -97,20 +100,22 @@ impl Drop for ThreadPool {
         let mut queue = self.inner.queue.lock();
         queue.closed = true;
         queue.jobs.clear();
-        drop(queue);
-        self.inner.filled.notify_all();
+        for sleeper in queue.sleepers.drain(..) {
+            sleeper.notify_one();
+        }
     }
 }
 
 fn work(inner: &PoolInner) {
-    while let Some(job) = next(inner) {
+    let wake_up = Arc::new(Condvar::new());
+    while let Some(job) = next(inner, &wake_up) {
         // The panic hook has reported the panic. The caller gets `Stopped`; the thread continues.
         let _ = catch_unwind(AssertUnwindSafe(job));
         inner.queue.lock().idle_threads += 1;
     }
 }
 
-fn next(inner: &PoolInner) -> Option<PoolJob> {
+fn next(inner: &PoolInner, wake_up: &Arc<Condvar>) -> Option<PoolJob> {
     let mut queue = inner.queue.lock();
     loop {
         if let Some(job) = queue.jobs.pop_front() {
@@ -120,6 +125,8 @@ fn next(inner: &PoolInner) -> Option<PoolJob> {
         if queue.closed {
             return None;
         }
-        inner.filled.wait(&mut queue);
+        // This condition variable has no spurious wake-ups, so a thread is in the list only while it sleeps.
+        queue.sleepers.push(Arc::clone(wake_up));
+        wake_up.wait(&mut queue);
     }
 }

@@ -109,6 +109,7 @@ impl TurnScheduler {
         let turn = pool.run(move || {
             let _context = runtime.enter();
             IS_CONTROL_THREAD.set(is_control_thread);
+            IS_POOL_THREAD.set(true);
             let polled = task.take_turn(&mut Context::from_waker(&waker), slot);
             collect_before_sleep();
             polled.is_pending().then_some(task)
@@ -153,7 +154,8 @@ impl ClientTask {
         let clock = ThreadClock::recent(began);
         let granted = self.history.likely_length();
         let wishes = TaskWishes { next_length: Duration::ZERO, ..self.history.wishes };
-        let turn = CurrentTurn { began, granted, spent_aside: Duration::ZERO, wishes };
+        let turn =
+            CurrentTurn { began, granted, limit: FULL_TURN, spent_aside: Duration::ZERO, wishes };
         CURRENT_TURN.set(Some(turn));
         CURRENT_SLOT.set(slot);
         let _guard = TurnGuard;
@@ -170,9 +172,12 @@ impl ClientTask {
 
 /// Runs `work` on this thread. If it `is_long`, another thread takes over the runtime's tasks meanwhile, and the current turn gives
 /// up its slot. So the caller must itself limit how much such work runs at a time. A runtime with a single thread just runs it.
+///
+/// So does a long turn, because nobody can take over its thread. If it gave up its slot, the fair queue would drain into the pool,
+/// which serves in the order of arrival.
 pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     let has_threads = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-    if !is_long || !Handle::try_current().is_ok_and(has_threads) {
+    if !is_long || IS_POOL_THREAD.get() || !Handle::try_current().is_ok_and(has_threads) {
         return work();
     }
     release_slot();
@@ -187,7 +192,7 @@ pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 
 /// See [`crate::Env::is_turn_over`].
 pub(super) fn is_over() -> bool {
-    CURRENT_TURN.get().is_some_and(|turn| turn.began.elapsed() >= FULL_TURN)
+    CURRENT_TURN.get().is_some_and(|turn| turn.began.elapsed() >= turn.limit)
 }
 
 /// See [`crate::Env::request_turn`].
@@ -195,8 +200,10 @@ pub(super) fn request(length: Duration) -> bool {
     let Some(mut turn) = CURRENT_TURN.get() else { return true };
     if turn.granted < length {
         turn.wishes.next_length = length;
-        CURRENT_TURN.set(Some(turn));
+    } else if length >= LONG_TURN && IS_POOL_THREAD.get() {
+        turn.limit = FULL_LONG_TURN;
     }
+    CURRENT_TURN.set(Some(turn));
     turn.granted >= length
 }
 
@@ -218,6 +225,8 @@ struct CurrentTurn {
     began: Instant,
     /// The length for which the turn was scheduled.
     granted: Duration,
+    /// The task should yield after this time.
+    limit: Duration,
     /// The time in [`aside`], which has delayed no other task.
     spent_aside: Duration,
     wishes: TaskWishes,
@@ -299,6 +308,7 @@ impl ThreadClock {
 }
 
 thread_local! {
+    static IS_POOL_THREAD: Cell<bool> = const { Cell::new(false) };
     static CURRENT_TURN: Cell<Option<CurrentTurn>> = const { Cell::new(None) };
     static CURRENT_SLOT: Cell<Option<TurnSlot>> = const { Cell::new(None) };
     static LAST_READING: Cell<Option<ThreadClock>> = const { Cell::new(None) };
@@ -308,6 +318,9 @@ thread_local! {
 const SHORT_TURN_MAX: Duration = Duration::from_millis(1);
 /// The shortest turn of each queue. With several queues, a turn waits only for turns of a similar length.
 const QUEUE_LENGTHS: [Duration; 3] = [SHORT_TURN_MAX, LONG_TURN, Duration::from_millis(100)];
+/// The limit of a turn with announced long work. Each such turn may wait for another client's large batch, so with
+/// [`FULL_TURN`] a request of many small batches would wait that long dozens of times.
+const FULL_LONG_TURN: Duration = Duration::from_millis(20);
 const REMEMBERED_TURNS_MAX: u128 = 32;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_env::{Env, Panicked, contained};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::records::BatchHeader;
+use ottla_protocol::records::{BatchHeader, Compression};
 use smallvec::SmallVec;
 
 use super::{LogState, MovedOffset, PartitionLog};
@@ -98,10 +98,10 @@ impl<E: Env> PartitionLog<E> {
         Ok(appended)
     }
 
-    /// Whether an append would convert this batch to the topic's compression.
-    pub fn converts(&self, header: &BatchHeader) -> bool {
+    /// The topic's codec, if an append would convert this batch to it.
+    pub fn conversion(&self, header: &BatchHeader) -> Option<Compression> {
         let target = self.state.lock().config.compression;
-        header.compression().is_ok_and(|codec| !convert::matches(target, codec))
+        convert::conversion(target, header.compression().ok()?)
     }
 
     /// The buffer that the log keeps in memory instead of copying the records. `None` if it copies them.

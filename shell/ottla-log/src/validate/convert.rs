@@ -16,6 +16,11 @@ pub(crate) fn matches(target: CompressionTarget, codec: Compression) -> bool {
     }
 }
 
+/// The codec to which the topic converts batches in `codec`, if it does.
+pub(crate) fn conversion(target: CompressionTarget, codec: Compression) -> Option<Compression> {
+    (!matches(target, codec)).then(|| compression(target).0)
+}
+
 /// Builds a batch with the same records, producer and sequence numbers in the topic's compression.
 ///
 /// # Errors

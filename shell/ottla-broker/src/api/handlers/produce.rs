@@ -22,7 +22,7 @@ use ottla_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
-use ottla_protocol::records::{BatchError, BatchHeader, Compression};
+use ottla_protocol::records::{BatchError, BatchHeader};
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 use ottla_replica_manager::{HostedPartition, HostedTopic, Ticket};
 use smallvec::SmallVec;
@@ -42,6 +42,7 @@ use crate::rejected_batches::{ProducerPartition, is_retried};
 mod batch;
 mod restricted;
 mod leaders;
+mod long_work;
 mod measure;
 mod transaction;
 mod unacknowledged;
@@ -54,12 +55,6 @@ pub(crate) use unacknowledged::Unacknowledged;
 /// Least time that a request waits for its records to be committed. A shorter `timeout.ms` would fail requests whose
 /// records the next group commit makes durable.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// gzip takes a millisecond or more for this many bytes.
-const LONG_CONVERSION_BYTES: usize = 64 << 10;
-/// Unpacking and checking this many bytes of records takes several milliseconds.
-const LONG_CHECK_BYTES: usize = 4 << 20;
-/// A batch does not say how large its records are. This is the ratio of text.
-const USUAL_COMPRESSION_RATIO: usize = 8;
 /// Stands for no offset and no timestamp.
 const NONE: i64 = -1;
 /// First version that names topics by id.
@@ -193,7 +188,7 @@ impl<E: Env> Append<E> {
             let mut next = self.waiting.take().or_else(|| partitions.next());
             while let Some(data) = next {
                 let batch = ProducedBatch::new(response, &data, self.own_buffer.as_ref());
-                let is_long = topic.as_ref().is_ok_and(|topic| is_long_work(topic, &batch));
+                let is_long = topic.as_ref().is_ok_and(|topic| long_work::is_long(topic, &batch));
                 if is_long && !node.env.request_turn(LONG_TURN)
                     || has_worked && node.env.is_turn_over()
                 {
@@ -412,17 +407,6 @@ struct AppendReplication<'a, E: Env> {
     epoch: i32,
     /// Whether the other replicas must have the records before the response.
     is_awaited: bool,
-}
-
-/// Whether the batch takes milliseconds: it unpacks to megabytes, or its topic makes the broker compress it anew, which takes up to
-/// a hundred times as long as checking it.
-fn is_long_work<E: Env>(topic: &HostedTopic<E>, batch: &ProducedBatch<'_>) -> bool {
-    let Ok(header) = &batch.header else { return false };
-    let is_packed = header.compression() != Ok(Compression::None);
-    let bytes = batch.records.len() * if is_packed { USUAL_COMPRESSION_RATIO } else { 1 };
-    bytes >= LONG_CHECK_BYTES
-        || bytes >= LONG_CONVERSION_BYTES
-            && topic.partition(batch.index).is_some_and(|partition| partition.log.converts(header))
 }
 
 /// Appends the records of one partition.

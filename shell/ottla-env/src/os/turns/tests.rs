@@ -155,3 +155,19 @@ fn all_long_turns_share_one_thread_for_each_of_the_runtime_and_lose_no_wake_up()
     .unwrap();
     assert_eq!(Vec::from_iter(threads.try_iter().flatten()), ["ottla-long-0"; 400]);
 }
+
+#[test]
+fn an_announced_long_turn_may_last_longer_and_keeps_its_slot_during_work_aside() {
+    let ended = crate::os::run(Some(1), async |env| {
+        let own = env.clone();
+        let long = async move {
+            own.begin_turn(LONG_TURN).await;
+            assert!(own.request_turn(LONG_TURN));
+            assert!(aside(true, || CURRENT_SLOT.take().is_some()));
+            let turn = CURRENT_TURN.get().unwrap();
+            assert_eq!((turn.limit, turn.spent_aside), (FULL_LONG_TURN, Duration::ZERO));
+        };
+        env.spawn_for_client("long", long).await
+    });
+    assert_eq!(ended.unwrap(), Ok(()));
+}
