@@ -33,6 +33,20 @@ impl<E: Env> HostedPartition<E> {
         Ok(())
     }
 
+    /// Warns if a move has removed this replica while it had acknowledged records that were not committed. It no longer fetches
+    /// from the new leader, so it cannot find out which of them are lost.
+    pub(crate) fn report_removal(&self) {
+        let from = self.log.offsets().high_watermark;
+        let records = self.replica.confirmed_end.swap(0, Ordering::SeqCst) - from;
+        if records > 0 {
+            tracing::warn!(
+                partition = %self.log.id(),
+                "up to {records} acknowledged records from offset {from} on may be lost: this broker took them with acks=1, \
+                 and a reassignment removed it before they were committed; producers with acks=all lose nothing"
+            );
+        }
+    }
+
     /// Logs and counts a truncation to `to` of a log that had these offsets before.
     pub(super) fn report_truncation(&self, to: i64, high_watermark: i64, log_end: i64) {
         let partition = self.log.id();
@@ -46,7 +60,7 @@ impl<E: Env> HostedPartition<E> {
         if acknowledged > 0 && confirmed_end > high_watermark {
             tracing::warn!(
                 %partition,
-                "{acknowledged} acknowledged records from offset {to} on are lost: this broker took them with acks=1, \
+                "up to {acknowledged} acknowledged records from offset {to} on are lost: this broker took them with acks=1, \
                  and lost the leadership before the new leader had them; producers with acks=all lose nothing"
             );
         } else if records > acknowledged {

@@ -12,9 +12,13 @@ use smallvec::SmallVec;
 enum LeaveReason {
     Silent,
     Slow,
+    /// It joined at the high watermark, and has never reached the end of the log.
+    NeverCaughtUp,
     Late,
 }
 
+/// A lag of this size counts from the mark for "never", not from a real time.
+const NEVER_MS: i64 = i64::MAX / 4;
 const LATE: &str =
     "it has held up acknowledgements (ottla.replica.delay.max.ms), and returns once it keeps up";
 
@@ -59,6 +63,7 @@ impl IsrChanges {
             // that fetch is still a little shorter. Half of the lag is therefore enough to call the broker silent.
             let (reason, for_ms) = match lag.silent_ms * 2 >= lag.behind_ms {
                 _ if lag.is_late => (LeaveReason::Late, 0),
+                _ if lag.behind_ms >= NEVER_MS => (LeaveReason::NeverCaughtUp, 0),
                 true => (LeaveReason::Silent, lag.silent_ms),
                 false => (LeaveReason::Slow, lag.behind_ms),
             };
@@ -91,6 +96,9 @@ impl IsrChanges {
             let seconds = for_ms / 1000;
             let reason = match reason {
                 LeaveReason::Silent => format!("no fetch for {seconds} s"),
+                LeaveReason::NeverCaughtUp => {
+                    "it has not reached the end of the log since it joined".to_owned()
+                }
                 LeaveReason::Late => LATE.to_owned(),
                 LeaveReason::Slow => {
                     format!("it fetches too slowly, and has been behind for {seconds} s")
@@ -158,5 +166,9 @@ mod tests {
             ]
         );
         assert!(changes.is_empty());
+        changes.add(&IsrBefore(smallvec![member(3, 200, i64::MAX / 2)]), &requested, &[]);
+        assert!(
+            changes.take()[0].1.ends_with("has not reached the end of the log since it joined")
+        );
     }
 }

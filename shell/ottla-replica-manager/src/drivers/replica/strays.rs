@@ -28,6 +28,9 @@ impl<E: Env> ReplicaDriver<E> {
     ) -> Result<(), LogError> {
         for one in assigned {
             if let Assigned::Gone(partition) = one {
+                if image.topics.by_id(partition.topic_id()).is_some() {
+                    partition.report_removal();
+                }
                 self.clear_if_stray(image, &partition.log).await?;
             }
         }
