@@ -15,6 +15,8 @@ pub mod meters;
 
 mod host;
 
+mod search_limit;
+
 mod tier;
 
 mod partition;

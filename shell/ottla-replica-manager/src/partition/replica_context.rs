@@ -14,15 +14,14 @@ use ottla_protocol::private_fields::SlowBroker;
 use ottla_replica::leader::{LeaderSettings, Proposal};
 use ottla_replica::{BrokerSpeed, IsrMember, SlowBrokers, Throttle};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 
 use crate::identity::SharedConfig;
 use crate::meters::Counter;
+use crate::search_limit::SearchLimit;
 use crate::tier::NodeTier;
 
 const NOT_FENCED: i64 = -1;
-/// Half of the threads for blocking work. Otherwise each read of a consumer or a follower would queue behind all searches.
-const SEARCHES_MAX: usize = 2;
 
 /// A partition: the topic's id and the partition's index.
 pub type PartitionKey = (Uuid, i32);
@@ -75,8 +74,7 @@ pub struct ReplicaContext<E: Env> {
     /// The same for partitions that are being reassigned.
     sending_moves: Mutex<Throttle>,
     fetching_moves: Mutex<Throttle>,
-    /// Limits the searches by time that run at once.
-    pub(super) searches: Semaphore,
+    pub(super) searches: SearchLimit,
     /// Empty on a node without tiered storage.
     pub tier: OnceLock<Arc<NodeTier<E>>>,
     /// Deleted topics that may have objects in the tier, and whose deletion mark is not yet written to the bucket.
@@ -108,7 +106,7 @@ impl<E: Env> ReplicaContext<E> {
             fetching: Mutex::default(),
             sending_moves: Mutex::default(),
             fetching_moves: Mutex::default(),
-            searches: Semaphore::new(SEARCHES_MAX),
+            searches: SearchLimit::new(),
             tier: OnceLock::new(),
             deleted_topics: Mutex::default(),
         }

@@ -48,14 +48,14 @@ impl<E: Env> HostedPartition<E> {
         timestamp: Option<i64>,
         upper: i64,
     ) -> Result<Option<TimestampedOffset>, ErrorCode> {
+        let limit = &self.replica.node_wide.searches;
         if !self.log.offsets().has_tiered() {
-            let _permit = self.replica.node_wide.searches.acquire().await;
             let log = Arc::clone(&self.log);
-            let found = env.run_blocking(move || match timestamp {
+            let found = limit.run(env, move || match timestamp {
                 None => log.max_timestamp_offset(upper),
                 Some(timestamp) => log.offset_for_timestamp(timestamp, upper),
             });
-            let found = found.await.map_err(|_stopped| ErrorCode::KafkaStorageError)?;
+            let found = found.await?;
             // If the log has tiered records now, its first segments were removed from the disk during the search. Search again.
             if !self.log.offsets().has_tiered() {
                 return found.map_err(|error| error.kafka_code());
@@ -63,8 +63,8 @@ impl<E: Env> HostedPartition<E> {
         }
         let tier = self.tier().ok_or(ErrorCode::KafkaStorageError)?;
         match timestamp {
-            None => tier.max_timestamp_offset(&self.log, upper).await,
-            Some(timestamp) => tier.offset_for_timestamp(&self.log, timestamp, upper).await,
+            None => tier.max_timestamp_offset(&self.log, upper, limit).await,
+            Some(timestamp) => tier.offset_for_timestamp(&self.log, timestamp, upper, limit).await,
         }
     }
 }

@@ -10,6 +10,7 @@ use ottla_tier::{TierObject, TieredLog};
 
 use super::cache::{CachedPart, KEPT_BRIEFLY};
 use super::{NodeTier, TierDelay};
+use crate::search_limit::SearchLimit;
 
 type SearchResult<T = Option<TimestampedOffset>> = Result<T, ErrorCode>;
 
@@ -36,6 +37,7 @@ impl<E: Env> NodeTier<E> {
         log: &Arc<PartitionLog<E>>,
         timestamp: i64,
         upper: i64,
+        limit: &SearchLimit,
     ) -> SearchResult {
         let mut from = 0;
         loop {
@@ -43,14 +45,14 @@ impl<E: Env> NodeTier<E> {
             from = facts.log_start_offset.max(from);
             while from < facts.local_log_start {
                 let object = self.object_at(log, &facts, from).await?;
-                if let Some(found) = self.find_in(log, &object, timestamp, from).await? {
+                if let Some(found) = self.find_in(log, &object, timestamp, from, limit).await? {
                     return Ok(Some(found).filter(|found| found.offset < upper));
                 }
                 from = object.offsets.end;
             }
             let own = Arc::clone(log);
-            let found = self.env.run_blocking(move || own.offset_for_timestamp(timestamp, upper));
-            let found = found.await.map_err(|_stopped| UNAVAILABLE)?;
+            let found = limit.run(&self.env, move || own.offset_for_timestamp(timestamp, upper));
+            let found = found.await?;
             // If the local log start offset has risen, records were removed from the disk during the search. Search again.
             if log.offsets().local_log_start_offset.get() <= from {
                 return found.map_err(|error| error.kafka_code());
@@ -63,10 +65,11 @@ impl<E: Env> NodeTier<E> {
         self: &Arc<Self>,
         log: &Arc<PartitionLog<E>>,
         upper: i64,
+        limit: &SearchLimit,
     ) -> SearchResult {
         let own = Arc::clone(log);
-        let local = self.env.run_blocking(move || own.max_timestamp_offset(upper)).await;
-        let local = local.map_err(|_stopped| UNAVAILABLE)?.map_err(|error| error.kafka_code())?;
+        let local = limit.run(&self.env, move || own.max_timestamp_offset(upper)).await;
+        let local = local?.map_err(|error| error.kafka_code())?;
         let facts = log.tiered().ok_or(UNAVAILABLE)?;
         let mut from = facts.log_start_offset;
         let mut times = Vec::new();
@@ -80,7 +83,7 @@ impl<E: Env> NodeTier<E> {
         // Try the second largest timestamp too, because the record with the largest one may be a deleted record below the log start
         // offset, in the first object.
         for time in times.into_iter().rev().take(2) {
-            if let Some(found) = self.offset_for_timestamp(log, time, upper).await? {
+            if let Some(found) = self.offset_for_timestamp(log, time, upper, limit).await? {
                 return Ok(Some(found));
             }
         }
@@ -103,6 +106,7 @@ impl<E: Env> NodeTier<E> {
         object: &TierObject,
         timestamp: i64,
         from: i64,
+        limit: &SearchLimit,
     ) -> SearchResult {
         if object.newest_ms < timestamp {
             return Ok(None);
@@ -119,7 +123,7 @@ impl<E: Env> NodeTier<E> {
             // Let the chunk be evicted, because a search of many partitions needs the memory for the next ones.
             self.cache.note_spent(&(partition.path(object), CachedPart::of(chunk)));
             let search = move || find_timestamp(&bytes[..], 0, timestamp, from, UNPACKED_BYTES_MAX);
-            let found = self.env.run_blocking(search).await.map_err(|_stopped| UNAVAILABLE)?;
+            let found = limit.run(&self.env, search).await?;
             if let Some(found) = found.map_err(|_| ErrorCode::CorruptMessage)? {
                 let TimestampOffset { timestamp, offset, leader_epoch } = found;
                 return Ok(Some(TimestampedOffset { offset, timestamp, leader_epoch }));
