@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import os
+import tempfile
 import time
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
 import bottlenecks
 import floods
@@ -57,13 +60,19 @@ def quota(bed: Testbed) -> None:
 
 
 def disk(bed: Testbed) -> None:
+    """With `VOLUMES=FOLDER`, the nodes use the volumes that are mounted at FOLDER/0, 1 and 2, whose own limits replace the cgroup's."""
+    root = os.environ.get("VOLUMES")
+    volumes = [bed.ending.enter_context(tempfile.TemporaryDirectory(dir=Path(root, str(node - 1)))) for node in bed.node_ids] if root else []
     cluster = bed.prepare()
     for node in bed.node_ids:
-        bottlenecks.mount_volume(bed.disk(node), DISK_BYTES)
+        if volumes:
+            cluster.configure(node, {"log.dirs": volumes[node - 1]})
+        else:
+            bottlenecks.mount_volume(bed.disk(node), DISK_BYTES)
     bed.begin()
     bed.create_flood_topic(cluster.spread())
     with contextlib.ExitStack() as limits:
-        for node in bed.node_ids:
+        for node in () if volumes else bed.node_ids:
             limits.enter_context(bottlenecks.write_limit(cluster.nodes[node].pid, bed.disk(node), DISK_BYTES_PER_SECOND))
         bulk_load(bed, acks="all")
 
@@ -86,17 +95,22 @@ def bulk_load(bed: Testbed, acks: str, under_way: int = BULK_UNDER_WAY, socket_b
     def rate(first: float, last: float) -> float:
         return sum(first <= at <= last for at in bed.acknowledged.values()) * BULK_RECORD_BYTES / 1e6 / (last - first)
 
+    def rate_below(name: str) -> float:
+        with floods.running(partial(floods.producers, name, BELOW_PRODUCERS, awaited, client), bed.acknowledged):
+            first = time.monotonic()
+            time.sleep(BELOW_SECONDS)
+        return rate(first, first + BELOW_SECONDS)
+
+    awaited = dataclasses.replace(flow, under_way_max=1)
     with bed.watching():
         if bed.is_short:
             # An unoptimized node compresses slowly, and would need long for a deep queue.
-            bed.flood(partial(floods.producers, "beyond", BULK_PRODUCERS, dataclasses.replace(flow, under_way_max=1), client))
+            bed.flood(partial(floods.producers, "beyond", BULK_PRODUCERS, awaited, client))
             return
-        awaited = dataclasses.replace(flow, under_way_max=1)
-        with floods.running(partial(floods.producers, "below", BELOW_PRODUCERS, awaited, client), bed.acknowledged):
-            first = time.monotonic()
-            time.sleep(BELOW_SECONDS)
-        bed.outcome.rate_below = rate(first, first + BELOW_SECONDS)
+        rate_before = rate_below("before")
         bed.outcome.rate_beyond = rate(*bed.flood(partial(floods.producers, "beyond", BULK_PRODUCERS, flow, client)))
+    # A new node still prepares the files of its write-ahead log, so the first rate alone may be far below the limit.
+    bed.outcome.rate_below = max(rate_before, rate_below("after"))
 
 
 def waiting_requests(bed: Testbed) -> None:
