@@ -73,6 +73,8 @@ enum RepositoryTask {
     Routine(ForwardedArguments),
     /// Overload one resource of a real cluster at a time; check that it stays correct, and fair to a modest client
     Overload(ForwardedArguments),
+    /// Compare the processor time of produce and fetch with that of a release
+    Paired(ForwardedArguments),
     /// Replace nodes of Apache Kafka by Ottla on their own data, and back
     Migration(migration::MigrationOptions),
     /// Make each system call of the real binary on its data fail in turn, then check all records
@@ -115,6 +117,7 @@ fn main() -> ExitCode {
         RepositoryTask::AllFeatures(passed) => all_features::run(&passed.args),
         RepositoryTask::Routine(passed) => routine::run("bench/routine", &passed.args),
         RepositoryTask::Overload(passed) => routine::run("bench/overload", &passed.args),
+        RepositoryTask::Paired(passed) => routine::run("bench/paired", &passed.args),
         RepositoryTask::Migration(options) => migration::run(options),
         RepositoryTask::Faults(options) => faults::run(&options),
         RepositoryTask::Sim(options) => sim::run(&options),

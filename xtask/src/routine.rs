@@ -1,4 +1,4 @@
-//! `cargo xtask routine` and `cargo xtask overload`: each runs its folder of `bench` with librdkafka, this build and the binaries of
+//! `cargo xtask routine`, `overload` and `paired`: each runs its folder of `bench` with librdkafka, this build and the binaries of
 //! the named releases.
 
 use std::process::Command;

@@ -1,0 +1,124 @@
+"""Compares a node's processor time for produce and fetch with that of a release. `cargo xtask paired` starts it.
+
+Two runs of one binary can differ by a factor of two, mostly by what their page cache has. So each run gets a new node with its data
+in memory, the sides alternate, and each ratio has its confidence interval. docs/benchmarks/overload.md has the figures.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import math
+import random
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "harness/python"))
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "routine"))
+
+from confluent_kafka import Producer
+from sides import binary, release
+
+from harness import LIMIT_SECONDS, Node
+
+RECORDS = 100_000
+RECORD_BYTES = 1000
+PARTITIONS = 6
+REPLAYS = 3
+AWAITED_SENDS = 3000
+RATIO_MAX = 1.05
+# From this many pairs on, two standard errors are about the 95 % interval.
+PAIRS_MIN = 20
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="cargo xtask paired", description=__doc__)
+    parser.add_argument("--binary", required=True, type=binary, help="this build; by default a release build")
+    parser.add_argument("--release", required=True, type=release, help="the path of a release's optimized binary")
+    parser.add_argument("--pairs", type=int, default=2 * PAIRS_MIN)
+    flags = parser.parse_args()
+    if flags.pairs < PAIRS_MIN:
+        parser.error(f"the intervals need at least {PAIRS_MIN} pairs")
+    own: list[dict[str, float]] = []
+    released: list[dict[str, float]] = []
+    sides = [(flags.binary, own), (flags.release.binary, released)]
+    with tempfile.NamedTemporaryFile("w") as lines:
+        values = random.Random(1)
+        lines.writelines(values.randbytes(RECORD_BYTES // 2).hex() + "\n" for _ in range(RECORDS))
+        lines.flush()
+        for _ in range(flags.pairs):
+            sides.reverse()
+            for program, runs in sides:
+                runs.append(measure(program, lines.name))
+    report(own, released)
+
+
+def report(own: list[dict[str, float]], released: list[dict[str, float]]) -> None:
+    print("| load | release, ms | this build, ms | ratio | 95 % interval |\n|--|--:|--:|--:|--:|")
+    unproven = []
+    for load in own[0]:
+        logarithms = [math.log(new[load] / old[load]) for new, old in zip(own, released, strict=True)]
+        ratio = math.exp(statistics.mean(logarithms))
+        margin = math.exp(2 * statistics.stdev(logarithms) / math.sqrt(len(logarithms)))
+        medians = " | ".join(f"{1000 * statistics.median(run[load] for run in runs):.0f}" for runs in (released, own))
+        print(f"| {load} | {medians} | {ratio:.2f} | {ratio / margin:.2f} to {ratio * margin:.2f} |", flush=True)
+        if ratio * margin > RATIO_MAX:
+            unproven.append(load)
+    if unproven:
+        sys.exit(f"FAILED: the ratio may be above {RATIO_MAX} for: {'; '.join(unproven)}. More --pairs narrow the intervals.")
+
+
+def measure(program: str, lines: str) -> dict[str, float]:
+    """The processor seconds of a new node, by load."""
+    seconds = {}
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder, Node(folder, {"num.partitions": PARTITIONS}, binary=program) as node:
+
+        @contextlib.contextmanager
+        def timed(load: str) -> Iterator[None]:
+            # This is how Linux names the processor clock of a process; Python lacks clock_getcpuclockid.
+            clock = ~node.pid << 3 | 2
+            began = time.clock_gettime(clock)
+            yield
+            seconds[load] = time.clock_gettime(clock) - began
+
+        node.start()
+        # The first records also pay for the node's buffers and the files of its write-ahead log.
+        kcat(node, f"-P -t warm-up -X batch.size=16384 -l {lines}")
+        with timed("produce, batches of 16 kB"):
+            kcat(node, f"-P -t small -X batch.size=16384 -l {lines}")
+        with timed("produce, batches of 1 MB"):
+            kcat(node, f"-P -t large -l {lines}")
+        # After a restart both sides have the same records in memory: none.
+        node.stop()
+        node.start()
+        with timed("fetch"):
+            for topic in ["small", "large"] * REPLAYS:
+                kcat(node, f"-C -t {topic} -c {RECORDS} -q -f %o -X queued.min.messages={2 * RECORDS} -X queued.max.messages.kbytes=1000000")
+        producer = Producer({"bootstrap.servers": node.address, "linger.ms": 0, "log_level": 0})
+        send_awaited(producer, 1)
+        with timed("awaited sends"):
+            send_awaited(producer, AWAITED_SENDS)
+    return seconds
+
+
+def kcat(node: Node, words: str) -> None:
+    subprocess.run(["kcat", "-b", node.address, *words.split()], stdout=subprocess.DEVNULL, check=True, timeout=LIMIT_SECONDS)
+
+
+def send_awaited(producer: Producer, count: int) -> None:
+    errors: list[object] = []
+    for _ in range(count):
+        producer.produce("small", b"x" * 100, partition=0, on_delivery=lambda error, _: errors.append(error))
+        producer.flush(LIMIT_SECONDS)
+        if errors != [None]:
+            raise RuntimeError(f"a send was not acknowledged: {errors}")
+        errors.clear()
+
+
+if __name__ == "__main__":
+    main()
