@@ -24,7 +24,7 @@ pub(super) enum BrokerPhase {
 pub(super) struct HeartbeatFacts {
     pub(super) wants_fence: bool,
     pub(super) wants_shutdown: bool,
-    /// The broker has applied its own registration and its last fence, and is not shutting down.
+    /// The broker has applied its own registration and is not shutting down.
     pub(super) may_serve: bool,
     pub(super) is_leader: bool,
     /// Every active broker has applied the changes that the shutdown caused.
@@ -79,7 +79,7 @@ pub(super) fn heartbeat(
     soft.unfinished.leaderless |= soft.logs.note(image, request, now_ms, time_limit_ms);
     let offset = request.current_metadata_offset;
     let shutdown_offset = soft.sessions.shutdown_offset(id);
-    let is_caught_up = offset >= soft.sessions.offset_needed(broker);
+    let knows_registration = offset >= broker.epoch;
     let state = BrokerPhase::of(broker, shutdown_offset.is_some());
     let mut records = directories(image, soft, broker, request);
     // If log directories were lost, this heartbeat only handles them, and the broker's state does not change.
@@ -88,7 +88,7 @@ pub(super) fn heartbeat(
         state.next(HeartbeatFacts {
             wants_fence: request.want_fence,
             wants_shutdown: request.want_shut_down,
-            may_serve: is_caught_up && !broker.in_controlled_shutdown,
+            may_serve: knows_registration && !broker.in_controlled_shutdown,
             is_leader: image.topics.led_count(id) > 0,
             is_shutdown_known: shutdown_offset.is_none_or(|offset| offset <= lowest),
         })
@@ -107,7 +107,7 @@ pub(super) fn heartbeat(
         soft.sessions.begin_shutdown(id, image.next_offset + records.len() as i64 - 1);
     }
     let response = BrokerHeartbeatResponse {
-        is_caught_up,
+        is_caught_up: knows_registration && soft.sessions.knows_fence(id, offset),
         is_fenced: next.is_fenced(),
         should_shut_down: next == BrokerPhase::ShutdownNow,
         ..Default::default()

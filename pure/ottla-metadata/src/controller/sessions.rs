@@ -13,9 +13,10 @@ pub(super) struct BrokerSession {
     last_contact_ms: i64,
     /// Offset of the last metadata record that the broker has applied. -1 until it reports one.
     metadata_offset: i64,
-    /// The offset of the next record at the last time that the broker was unfenced, or -1. If it is fenced now, the records that
-    /// have fenced it begin there.
+    /// The offset of the next record at the last time that the broker was unfenced, or -1.
     unfenced_until: i64,
+    /// The offset of the first record of the broker's last fence, or -1 if this controller has not fenced it.
+    fence_offset: i64,
     /// The broker may stop once all other brokers have applied the record at this offset.
     shutdown_offset: Option<i64>,
     /// The broker runs in this process, so its session never expires.
@@ -36,7 +37,9 @@ impl BrokerSessions {
         for broker in brokers.iter() {
             let fresh = || BrokerSession::fresh(broker, now_ms);
             let session = self.by_broker.entry(broker.id).or_insert_with(fresh);
-            if !broker.fenced {
+            if broker.fenced {
+                session.fence_offset = session.unfenced_until;
+            } else {
                 session.unfenced_until = next_offset;
             }
         }
@@ -49,6 +52,7 @@ impl BrokerSessions {
             last_contact_ms: now_ms,
             metadata_offset: -1,
             unfenced_until: -1,
+            fence_offset: -1,
             shutdown_offset: None,
             is_own,
         };
@@ -65,15 +69,13 @@ impl BrokerSessions {
         }
     }
 
-    /// The offset up to which a broker must have applied the metadata before it may serve: its registration, and its own fence.
+    /// Whether a broker that has applied the metadata up to `offset` knows of its last fence.
     ///
-    /// A broker that was cut off may send heartbeats again long before it has the metadata. If the first of them unfenced it, no
-    /// response would ever tell it of its fence, and it would go on acknowledging records for partitions that others lead by now.
-    pub(super) fn offset_needed(&self, broker: &BrokerRegistration) -> i64 {
-        match self.by_broker.get(&broker.id) {
-            Some(session) if broker.fenced => session.unfenced_until.max(broker.epoch),
-            _ => broker.epoch,
-        }
+    /// A broker that was cut off may send heartbeats again long before it has the metadata. The first of them unfences it, so no
+    /// response ever says that it is fenced. The responses must say that it is not caught up instead. Otherwise it would go on
+    /// acknowledging records for partitions that others lead by now.
+    pub(super) fn knows_fence(&self, id: i32, offset: i64) -> bool {
+        self.by_broker.get(&id).is_none_or(|session| offset >= session.fence_offset)
     }
 
     /// Whether the broker runs in this process.
@@ -142,6 +144,7 @@ impl BrokerSession {
             last_contact_ms: now_ms,
             metadata_offset: -1,
             unfenced_until: -1,
+            fence_offset: -1,
             shutdown_offset: None,
             is_own: false,
         }

@@ -83,7 +83,9 @@ impl<E: Env> LifecycleDriver<E> {
         let was_unfenced = self.is_unfenced();
         let answer = self.channel.call(request, self.answer_max()).await.ok()?;
         self.note_answer();
-        if is_stale(&answer) || answer.error_code == 0 && answer.is_fenced {
+        // A broker that is not caught up has missed a fence, even if this heartbeat has ended it.
+        let was_fenced = answer.is_fenced || !answer.is_caught_up;
+        if is_stale(&answer) || answer.error_code == 0 && was_fenced {
             if was_unfenced && self.is_unfenced() {
                 self.note_fenced(metadata_offset, want_shut_down);
             }
@@ -209,7 +211,7 @@ async fn directory_fails<E: Env>(driver: &LifecycleDriver<E>, reported: usize) {
     driver.env.sleep(EAGER_PAUSE).await;
 }
 
-/// Completes when this broker has applied more metadata than `insufficient`, with which the controller has kept it fenced.
+/// Completes when this broker has applied more metadata than `insufficient`, with which it was not caught up.
 async fn catches_up<E: Env>(driver: &LifecycleDriver<E>, insufficient: Option<i64>) {
     match insufficient {
         Some(offset) if driver.metadata.applied_to(offset + 1).await.is_ok() => {
