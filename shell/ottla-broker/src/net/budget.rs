@@ -7,7 +7,7 @@
 //! Large requests leave a part of the budget to small ones, so that a modest client does not wait behind a bulk load.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla_env::Env;
@@ -29,6 +29,8 @@ pub(crate) struct Budget {
     freed: Notify,
     wait_began: Notify,
     overdraft: Arc<Semaphore>,
+    /// Whether the request that got the overdraft last has arrived completely.
+    is_overdraft_complete: AtomicBool,
 }
 
 impl Budget {
@@ -40,6 +42,7 @@ impl Budget {
             freed: Notify::new(),
             wait_began: Notify::new(),
             overdraft: Arc::new(Semaphore::new(1)),
+            is_overdraft_complete: AtomicBool::new(false),
         })
     }
 
@@ -66,6 +69,11 @@ impl Budget {
     /// Whether a connection waits for memory. Stalled connections are then closed.
     pub(crate) fn is_short(&self) -> bool {
         self.waiting.load(Ordering::SeqCst) > 0
+    }
+
+    /// While memory is short: whether the next memory depends only on this node, and not on a client that has yet to send.
+    pub(crate) fn waits_for_node(&self) -> bool {
+        self.is_overdraft_complete.load(Ordering::Relaxed)
     }
 
     /// Whether connections must take no more memory than their requests need.
@@ -159,6 +167,9 @@ impl Reservation {
     /// Moves all bytes to a new reservation, which belongs to a request.
     pub(crate) fn split_off(&mut self) -> Reservation {
         let budget = Arc::clone(&self.budget);
+        if self.overdraft.is_some() {
+            budget.is_overdraft_complete.store(true, Ordering::Relaxed);
+        }
         Reservation {
             budget,
             bytes: std::mem::take(&mut self.bytes),
@@ -188,6 +199,7 @@ impl Reservation {
                 () = freed => {}
                 permit = Arc::clone(&budget.overdraft).acquire_owned() => {
                     self.overdraft = permit.ok();
+                    budget.is_overdraft_complete.store(false, Ordering::Relaxed);
                     budget.used.fetch_add(more, Ordering::Relaxed);
                     return;
                 }

@@ -188,6 +188,11 @@ impl Intake {
         self.reservation.bytes() > 0 && self.budget.is_short()
     }
 
+    /// See [`Budget::waits_for_node`].
+    pub(crate) fn waits_for_node(&self) -> bool {
+        self.budget.waits_for_node()
+    }
+
     /// Number of bytes that have arrived and are not yet served.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len()

@@ -118,10 +118,13 @@ impl<S: Stream> Socket<S> {
         self.intake.is_partial()
     }
 
-    /// Whether a partly received request occupies memory while other connections wait for some. If this one waits too, then
-    /// the node delays it and not its client.
+    /// Whether a partly received request occupies memory while other connections wait for some.
+    ///
+    /// A connection that waits too is not to blame while the node is slow. But while the budget waits for a client, any of them may
+    /// be dead, and trying them one by one would take five seconds each.
     pub(crate) fn starves_others(&self) -> bool {
-        !self.lacks_memory && self.intake.starves_others()
+        let is_held_up = self.lacks_memory && self.intake.waits_for_node();
+        !is_held_up && self.intake.starves_others()
     }
 
     /// Sends queued responses. Waits until it can send or receive more. Cancel-safe.

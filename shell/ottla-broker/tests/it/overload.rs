@@ -84,7 +84,7 @@ fn waiting_fetches_delay_no_producer_and_all_get_the_next_record() {
 }
 
 #[test]
-fn large_requests_that_fill_the_budget_delay_no_small_one() {
+fn large_requests_that_fill_the_budget_and_stall_delay_no_small_one_and_are_closed_together() {
     on_sim(async |place| {
         let node = start(&place, 1).await;
         let mut uploaders = Vec::new();
@@ -99,6 +99,9 @@ fn large_requests_that_fill_the_budget_delay_no_small_one() {
         let began = node.env.now();
         write(&node, "t", 0, 1000).await;
         assert!(node.env.now().since(began) < Duration::from_secs(1));
+        node.env.sleep(Duration::from_secs(11)).await;
+        write(&node, "t", 0, 900_000).await;
+        assert!(node.env.now().since(began) < Duration::from_secs(17));
     });
 }
 
