@@ -169,7 +169,8 @@ impl<E: Env> Append<E> {
 
     /// Waits until the schema registry has read its topic.
     pub(crate) async fn read_schemas(&mut self, node: &Node<E>) {
-        self.params.registry = restricted::wait(node.schemas.get(), self.params.registry).await;
+        self.params.registry =
+            restricted::wait(&node.env, node.schemas.get(), self.params.registry).await;
     }
 
     /// Appends until all partitions are done or the write-ahead log is full. Afterwards the caller must start the write to the

@@ -10,6 +10,7 @@ use ottla_protocol::records::BatchError;
 use ottla_replica_manager::{HostedPartition, HostedTopic};
 pub(super) use ottla_validation::RegistryWait;
 use ottla_validation::{BatchVerdict, SchemaJudge, TopicValidation};
+use tokio::sync::oneshot;
 
 use super::batch::only_batch;
 use super::{FailedAppend, NONE, ProducedBatch};
@@ -80,12 +81,20 @@ fn validate(
 }
 
 /// Waits for the schema registry to read its topic: first for a quick refresh, and if that was not enough, up to the topic's end.
+///
+/// The reading has a lock that all producers share, so it runs in a task of its own. A connection may wait long for its next turn,
+/// and if it got the lock meanwhile, all others would wait with it.
 pub(super) async fn wait(
+    env: &impl Env,
     registry: Option<&Weak<dyn SchemaJudge>>,
     waited: RegistryWait,
 ) -> RegistryWait {
     let Some(registry) = registry.and_then(Weak::upgrade) else { return RegistryWait::Failed };
-    registry.read_schemas(waited == RegistryWait::None).await
+    let (sender, outcome) = oneshot::channel();
+    drop(env.spawn("read schemas", async move {
+        let _left = sender.send(registry.read_schemas(waited == RegistryWait::None).await);
+    }));
+    outcome.await.unwrap_or(RegistryWait::Failed)
 }
 
 /// The failure for a batch that cannot be validated yet. It uses NOT_ENOUGH_REPLICAS, because producers of all versions retry after
