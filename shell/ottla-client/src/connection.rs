@@ -24,6 +24,7 @@ use crate::options::ClientOptions;
 use crate::security::ClientSecurity;
 
 mod frames;
+mod identity;
 mod login;
 mod peer;
 mod versions;
@@ -31,7 +32,6 @@ mod versions;
 use frames::{read_frames, write_frames};
 pub(crate) use peer::ResolvedPeer;
 use versions::ServedVersions;
-pub(crate) use versions::versions_request;
 
 /// An open connection whose peer has reported its supported versions.
 pub struct Connection<E: Env> {
@@ -159,7 +159,9 @@ impl<E: Env> Connection<E> {
         let connection = match &security.tls {
             // Box the TLS handshake's future, because it is large and would otherwise be part of every caller's future.
             Some(tls) => {
-                Box::pin(Self::encrypted(env, (address, host), stream, options, tls)).await?
+                let encrypted =
+                    Box::pin(Self::encrypted(env, (address, host), stream, options, tls));
+                encrypted.await.map_err(|error| peer.handshake_failure(error))?
             }
             None => Self::over(env, address, stream.split(), options),
         };

@@ -71,6 +71,13 @@ pub fn prefetch<E: Env>(env: &E, host: &str) {
     join_lookup(env, host);
 }
 
+/// Makes the next connections to `host` wait for a lookup.
+pub fn forget<E: Env>(env: &E, host: &str) {
+    if let Some(cache) = env.address_cache() {
+        cache.0.lock().remove(host);
+    }
+}
+
 /// The result of [`addresses`].
 pub struct HostAddresses {
     sockets: Vec<SocketAddr>,

@@ -40,9 +40,10 @@ impl<E: Env> CallerGateway<E> {
             Box::pin(async move {
                 match broker.filter(|(id, _)| *id != listening.node.identity.node_id) {
                     None => to_this_node(&listening, context, pair, &options).await,
-                    Some((_, address)) => {
+                    Some((id, address)) => {
                         to_other_node(
                             &listening.node,
+                            id,
                             &address,
                             (!is_node).then_some(&context),
                             &options,
@@ -80,12 +81,14 @@ async fn to_this_node<E: Env>(
 /// Logs in as this node, and then names the caller: see `api/delegate.rs`.
 async fn to_other_node<E: Env>(
     node: &Node<E>,
+    id: i32,
     address: &str,
     caller: Option<&RequestContext>,
     options: &ClientOptions,
 ) -> Result<Connection<E>, Error> {
     let connection =
         node.config.keyring().connect(&node.env, PeerRole::Broker, address, options).await?;
+    let connection = connection.verify_broker(&node.identity.cluster_id, id).await?;
     let Some(caller) = caller.filter(|caller| needs_naming(node, caller)) else {
         return Ok(connection);
     };

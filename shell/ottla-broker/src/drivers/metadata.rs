@@ -32,6 +32,7 @@ pub(crate) use error::MetadataError;
 /// The cluster's metadata on this node.
 pub(crate) struct MetadataDriver<E: Env> {
     env: E,
+    pub(super) cluster_id: Arc<str>,
     raft: Arc<RaftDriver<E>>,
     replica: Arc<ReplicaDriver<E>>,
     config: ConfigCell,
@@ -73,6 +74,7 @@ impl<E: Env> MetadataDriver<E> {
     ) -> Arc<Self> {
         Arc::new(Self {
             env: handles.env.clone(),
+            cluster_id: Arc::clone(&handles.identity.cluster_id),
             raft,
             replica,
             config: handles.config.clone(),

@@ -87,7 +87,8 @@ impl<E: Env> BrokerConnections<E> {
             ..ClientOptions::new(&address)
         };
         let opened = self.config.keyring().connect(&self.env, PeerRole::Broker, &address, &options);
-        let opened = Arc::new(opened.await.ok()?);
+        let verified = opened.await.ok()?.verify_broker(&self.metadata.cluster_id, broker);
+        let opened = Arc::new(verified.await.ok()?);
         self.connections.lock().insert(key, Arc::clone(&opened));
         Some(opened)
     }

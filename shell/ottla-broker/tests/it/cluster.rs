@@ -46,6 +46,8 @@ mod intruders;
 
 mod most_data;
 
+mod moved_names;
+
 mod passed_over;
 
 mod restore;

@@ -1,6 +1,5 @@
 //! The two steps from `host:port` to a socket. They are separate, because only the second has the connection's time limit.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,6 +57,7 @@ impl<'a> ResolvedPeer<'a> {
             return;
         }
         let found = self.found;
+        let host = self.host.to_owned();
         let address = self.address.to_owned();
         let env = connection.env.clone();
         let mut ended = connection.waiting.ended.subscribe();
@@ -69,6 +69,8 @@ impl<'a> ResolvedPeer<'a> {
                 _ = found.replaced(&env) => {}
             }
             if let Some(waiting) = waiting.upgrade() {
+                // A name may give its addresses in turn. With slow lookups, each connection would then be closed by the next answer.
+                lookup::forget(&env, &host);
                 let reason = "its host name has another address now".to_owned();
                 waiting.fail(Error::Disconnected { address, reason });
             }
@@ -76,14 +78,21 @@ impl<'a> ResolvedPeer<'a> {
     }
 
     pub(super) async fn connect<E: Env>(&self, env: &E) -> Result<E::Stream> {
-        let failed = |error: io::Error| {
-            let mut reason = error.to_string();
-            if !self.found.is_current() {
-                reason +=
-                    " (at the host's last known address, because its lookup is slow or fails)";
-            }
-            Error::Connect { address: self.address.to_owned(), reason }
-        };
-        Box::pin(self.found.connect(env)).await.map_err(failed)
+        Box::pin(self.found.connect(env)).await.map_err(|error| self.failure(error.to_string()))
+    }
+
+    /// A certificate at an old address may be another host's, so its refusal proves no fault of the set-up.
+    pub(super) fn handshake_failure(&self, error: Error) -> Error {
+        match error {
+            Error::Invalid(reason) if !self.found.is_current() => self.failure(reason),
+            error => error,
+        }
+    }
+
+    fn failure(&self, mut reason: String) -> Error {
+        if !self.found.is_current() {
+            reason += " (at the host's last known address, because its lookup is slow or fails)";
+        }
+        Error::Connect { address: self.address.to_owned(), reason }
     }
 }

@@ -96,7 +96,7 @@ pub(super) async fn ask<E: Env>(connection: &Connection<E>) -> Result<ServedVers
 }
 
 /// A request that names this client's software.
-pub(crate) fn versions_request() -> ApiVersionsRequest {
+pub(super) fn versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
         client_software_name: Str::from("ottla"),
         client_software_version: Str::from(env!("CARGO_PKG_VERSION")),

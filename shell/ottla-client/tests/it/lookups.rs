@@ -17,11 +17,12 @@ fn a_connection_to_an_old_address_ends_only_if_the_host_has_moved() {
         open().await.unwrap();
         let lookup = Duration::from_secs(5);
         world.sim.set_lookup_delay("client", lookup);
-        for (machine, has_moved) in [("n1", false), ("n2", true)] {
+        // After a close, the next connection waits for the lookup.
+        for (machine, is_closed) in [("n1", false), ("n2", true), ("n1", false)] {
             world.sim.set_alias("pod", Some(machine));
             let connection = open().await.unwrap();
             world.env.sleep(2 * lookup).await;
-            assert_eq!(connection.is_failed(), has_moved);
+            assert_eq!(connection.is_failed(), is_closed);
         }
     });
 }

@@ -271,7 +271,7 @@ async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
         _ => return,
     };
     let (is_other_node, log_dirs, is_closed, build) = tokio::join!(
-        questions::is_other_node(&connection, &round.cluster_id, id),
+        connection.is_other_node(&round.cluster_id, id),
         questions::log_dirs(&connection),
         questions::is_closed(&connection, id),
         questions::build(&connection)

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_env::Env;
+use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{
-    ApiVersionsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
     ListPartitionReassignmentsRequest, MetadataRequest,
 };
 use ottla_protocol::private_fields::{BalancerFinding, BuildName, ControllerBuild, SlowBroker};
-use ottla_protocol::{ErrorCode, Str};
 
 use super::scrub::ScrubStatus;
 use crate::admin::cordon::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 use crate::admin::{BrokerListing, Quorum, Reassignment};
 use crate::cluster::Cluster;
-use crate::connection::{Connection, versions_request};
+use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::node_build::NodeBuild;
 use crate::topic_partition::TopicPartition;
@@ -57,24 +57,6 @@ pub(super) async fn cluster(peer: &Connection<impl Env>) -> Result<(String, Vec<
         fenced: broker.is_fenced,
     });
     Ok((answer.cluster_id.to_string(), brokers.collect()))
-}
-
-/// Whether the peer says that it is not this node of this cluster (KIP-1242). An older broker cannot say so.
-pub(super) async fn is_other_node(
-    peer: &Connection<impl Env>,
-    cluster_id: &Str,
-    id: i32,
-) -> Result<bool> {
-    if !peer.version_of::<ApiVersionsRequest>().is_ok_and(|version| version >= 5) {
-        return Ok(false);
-    }
-    let request = ApiVersionsRequest {
-        cluster_id: Some(cluster_id.clone()),
-        node_id: id,
-        ..versions_request()
-    };
-    let answer = peer.call(&request, Duration::ZERO).await?;
-    Ok(answer.error_code == ErrorCode::RebootstrapRequired.code())
 }
 
 pub(super) async fn topics(peer: &Connection<impl Env>) -> Result<Cluster> {

@@ -196,7 +196,7 @@ impl<E: Env> LeaderConnection<E> {
         };
         let options = fetchers.client_options();
         let opened = fetchers.security.connect(&fetchers.env, &address, &options);
-        let connection = Arc::new(opened.await?);
+        let connection = Arc::new(opened.await?.verify_broker(&fetchers.cluster_id, leader).await?);
         self.connection = Some(Arc::clone(&connection));
         Ok(connection)
     }
