@@ -63,7 +63,7 @@ impl TurnScheduler {
             let mut slot = None;
             if length >= SHORT_TURN_MAX && !task.history.wishes.skips_queues {
                 let queue = QUEUE_LENGTHS.partition_point(|least| *least <= length) - 1;
-                slot = Some(self.queues[queue].enter(task.history.last).await);
+                slot = Some(self.queues[queue].enter(task.history.charge()).await);
                 let start = || ThreadPool::start("ottla-long", self.threads);
                 if length >= LONG_TURN
                     && let Ok(pool) = self.pools[queue].get_or_init(start)
@@ -154,8 +154,13 @@ impl ClientTask {
         let clock = ThreadClock::recent(began);
         let granted = self.history.likely_length();
         let wishes = TaskWishes { next_length: Duration::ZERO, ..self.history.wishes };
-        let turn =
-            CurrentTurn { began, granted, limit: FULL_TURN, spent_aside: Duration::ZERO, wishes };
+        let turn = CurrentTurn {
+            began,
+            granted,
+            is_announced: false,
+            spent_aside: Duration::ZERO,
+            wishes,
+        };
         CURRENT_TURN.set(Some(turn));
         CURRENT_SLOT.set(slot);
         let _guard = TurnGuard;
@@ -164,7 +169,10 @@ impl ClientTask {
         let elapsed = began.elapsed();
         // Only processor time counts. A modest client's turn also lasts long if the thread is preempted, or waits for a sync.
         let used = if elapsed < SHORT_TURN_MAX { elapsed } else { clock.used_since(began) };
-        self.history.add(used.saturating_sub(turn.spent_aside));
+        match turn.is_announced {
+            true => self.history.add_announced(used),
+            false => self.history.add(used.saturating_sub(turn.spent_aside)),
+        }
         self.history.wishes = turn.wishes;
         polled
     }
@@ -192,7 +200,9 @@ pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 
 /// See [`crate::Env::is_turn_over`].
 pub(super) fn is_over() -> bool {
-    CURRENT_TURN.get().is_some_and(|turn| turn.began.elapsed() >= turn.limit)
+    CURRENT_TURN.get().is_some_and(|turn| {
+        turn.began.elapsed() >= if turn.is_announced { FULL_LONG_TURN } else { FULL_TURN }
+    })
 }
 
 /// See [`crate::Env::request_turn`].
@@ -201,7 +211,7 @@ pub(super) fn request(length: Duration) -> bool {
     if turn.granted < length {
         turn.wishes.next_length = length;
     } else if length >= LONG_TURN && IS_POOL_THREAD.get() {
-        turn.limit = FULL_LONG_TURN;
+        turn.is_announced = true;
     }
     CURRENT_TURN.set(Some(turn));
     turn.granted >= length
@@ -225,8 +235,8 @@ struct CurrentTurn {
     began: Instant,
     /// The length for which the turn was scheduled.
     granted: Duration,
-    /// The task should yield after this time.
-    limit: Duration,
+    /// The task has announced long work, and does it in this turn.
+    is_announced: bool,
     /// The time in [`aside`], which has delayed no other task.
     spent_aside: Duration,
     wishes: TaskWishes,
@@ -254,9 +264,13 @@ impl Drop for TurnGuard {
 /// Between two long turns, a connection has several short ones in which it receives and sends. So the longest turn predicts the
 /// next one. It does so for one turn for each of its milliseconds. A queued turn costs a few dozen microseconds more, so a fixed
 /// number would let each hiccup of an ordinary producer cost more than the hiccup itself.
+///
+/// Announced work predicts only the next announced work. Otherwise the response to a large batch, and the small requests after it,
+/// would each wait among the large batches of other clients.
 #[derive(Default)]
 struct TurnHistory {
     last: Duration,
+    last_announced: Duration,
     longest: Duration,
     /// The number of further turns for which `longest` counts.
     turns_left: u128,
@@ -274,8 +288,23 @@ impl TurnHistory {
         }
     }
 
+    fn add_announced(&mut self, length: Duration) {
+        self.add(Duration::ZERO);
+        self.last = length;
+        self.last_announced = length;
+    }
+
     fn likely_length(&self) -> Duration {
-        self.longest.max(self.wishes.next_length)
+        self.longest.max(self.wishes.next_length).max(self.likely_announced())
+    }
+
+    /// The time that the next turn costs in its fair queue.
+    fn charge(&self) -> Duration {
+        self.last.max(self.likely_announced())
+    }
+
+    fn likely_announced(&self) -> Duration {
+        if self.wishes.next_length >= LONG_TURN { self.last_announced } else { Duration::ZERO }
     }
 }
 

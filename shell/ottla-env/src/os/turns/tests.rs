@@ -165,9 +165,20 @@ fn an_announced_long_turn_may_last_longer_and_keeps_its_slot_during_work_aside()
             assert!(own.request_turn(LONG_TURN));
             assert!(aside(true, || CURRENT_SLOT.take().is_some()));
             let turn = CURRENT_TURN.get().unwrap();
-            assert_eq!((turn.limit, turn.spent_aside), (FULL_LONG_TURN, Duration::ZERO));
+            assert_eq!((turn.is_announced, turn.spent_aside), (true, Duration::ZERO));
         };
         env.spawn_for_client("long", long).await
     });
     assert_eq!(ended.unwrap(), Ok(()));
+}
+
+#[test]
+fn announced_work_delays_only_the_next_announced_work_of_its_task() {
+    let length = Duration::from_millis(130);
+    let mut history = TurnHistory::default();
+    history.add_announced(length);
+    assert_eq!(history.likely_length(), Duration::ZERO);
+    history.add(Duration::ZERO);
+    history.wishes.next_length = LONG_TURN;
+    assert_eq!((history.likely_length(), history.charge()), (length, length));
 }
