@@ -272,23 +272,29 @@ impl SwarmRun<'_> {
         let at = place(&partition.topic, partition.partition);
         let began = self.sim.now();
         let mut next = start;
-        let mut is_first = true;
+        let mut finals = Vec::new();
         while next < end && self.sim.now().since(began) < READ_LIMIT {
             let Ok(records) = consumer.poll(Duration::from_secs(1)).await else { continue };
             for record in records {
-                if std::mem::take(&mut is_first) && &*partition.topic == SHORT {
-                    // Retention may have deleted more records since the offsets were listed.
-                    start = start.max(record.offset);
+                // Retention may delete more records before or during the read. Only the log start offset excuses a later gap.
+                if &*partition.topic == SHORT
+                    && record.offset > next
+                    && (finals.is_empty() || bound(OffsetSpec::Earliest).await? >= record.offset)
+                {
+                    start = record.offset;
+                    finals.clear();
                 }
-                let value = record.value.unwrap_or_default();
-                let what = What::Final { at, o: record.offset, v: name_of(&value) };
-                self.setup.recorder.note(self.sim.now(), "closing", what);
+                finals.push((record.offset, record.value.unwrap_or_default()));
                 next = record.offset + 1;
             }
             if has_transactions {
                 // The log may end with markers or aborted records.
                 next = next.max(consumer.position(partition).unwrap_or(next));
             }
+        }
+        for (o, value) in finals {
+            let what = What::Final { at, o, v: name_of(&value) };
+            self.setup.recorder.note(self.sim.now(), "closing", what);
         }
         let _ = consumer.close().await;
         if let Some(text) = self.compare_replicas(env, partition, (start, next)).await? {
