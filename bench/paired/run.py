@@ -10,6 +10,7 @@ import argparse
 import contextlib
 import math
 import random
+import re
 import statistics
 import subprocess
 import sys
@@ -42,6 +43,8 @@ def main() -> None:
     parser.add_argument("--release", required=True, type=release, help="the path of a release's optimized binary")
     parser.add_argument("--pairs", type=int, default=2 * PAIRS_MIN)
     flags = parser.parse_args()
+    if re.fullmatch(r"\d+\.\d+\.\d+", flags.release.name):
+        parser.error("a version is built without optimization, so any build would pass; give --release the path of an optimized binary")
     if flags.pairs < PAIRS_MIN:
         parser.error(f"the intervals need at least {PAIRS_MIN} pairs")
     own: list[dict[str, float]] = []

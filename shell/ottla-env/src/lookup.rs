@@ -56,7 +56,7 @@ pub enum AddressFallback {
     /// For a client: only if the previous lookup gave them, at most 30 s ago. A name may have moved to another cluster, or its
     /// address may have, and the wrong cluster would take the client's records.
     WhileLate,
-    /// For a node. Its requests name their cluster or their topics' ids, so a stranger rejects them.
+    /// For a node. Its requests name their cluster or their topics' ids, so another cluster rejects them.
     WhileLateOrFailing,
 }
 

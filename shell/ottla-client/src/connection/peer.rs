@@ -78,21 +78,25 @@ impl<'a> ResolvedPeer<'a> {
     }
 
     pub(super) async fn connect<E: Env>(&self, env: &E) -> Result<E::Stream> {
-        Box::pin(self.found.connect(env)).await.map_err(|error| self.failure(error.to_string()))
+        Box::pin(self.found.connect(env)).await.map_err(|error| Error::Connect {
+            address: self.address.to_owned(),
+            reason: self.with_address_note(error.to_string()),
+        })
     }
 
-    /// A certificate at an old address may be another host's, so its refusal proves no fault of the set-up.
+    /// Notes that a refused certificate may be another host's. The error keeps its kind, because a node logs only that kind, and
+    /// the certificate may also be wrong.
     pub(super) fn handshake_failure(&self, error: Error) -> Error {
         match error {
-            Error::Invalid(reason) if !self.found.is_current() => self.failure(reason),
+            Error::Invalid(reason) => Error::Invalid(self.with_address_note(reason)),
             error => error,
         }
     }
 
-    fn failure(&self, mut reason: String) -> Error {
+    fn with_address_note(&self, mut reason: String) -> String {
         if !self.found.is_current() {
             reason += " (at the host's last known address, because its lookup is slow or fails)";
         }
-        Error::Connect { address: self.address.to_owned(), reason }
+        reason
     }
 }
