@@ -103,7 +103,8 @@ def measure(program: str, lines: str) -> dict[str, float]:
             for topic in ["small", "large"] * REPLAYS:
                 kcat(node, f"-C -t {topic} -c {RECORDS} -q -f %o -X queued.min.messages={2 * RECORDS} -X queued.max.messages.kbytes=1000000")
         producer = Producer({"bootstrap.servers": node.address, "linger.ms": 0, "log_level": 0})
-        send_awaited(producer, 1)
+        # The first sends after a start make the node prepare a file of its write-ahead log.
+        send_awaited(producer, AWAITED_SENDS // 2)
         with timed("awaited sends"):
             send_awaited(producer, AWAITED_SENDS)
     return seconds

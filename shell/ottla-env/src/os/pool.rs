@@ -23,14 +23,13 @@ struct JobQueue {
     closed: bool,
     threads: usize,
     idle_threads: usize,
-    /// The threads that sleep. The last one gets the next job, because its heap and its buffers are still in the caches.
-    sleepers: Vec<Arc<Condvar>>,
 }
 
 struct PoolInner {
     name: &'static str,
     threads_max: usize,
     queue: Mutex<JobQueue>,
+    filled: Condvar,
 }
 
 /// The pool's handle. The threads end after it is dropped.
@@ -45,9 +44,9 @@ impl ThreadPool {
             closed: false,
             threads: 0,
             idle_threads: 0,
-            sleepers: Vec::new(),
         });
-        let pool = ThreadPool { inner: Arc::new(PoolInner { name, threads_max, queue }) };
+        let inner = PoolInner { name, threads_max, queue, filled: Condvar::new() };
+        let pool = ThreadPool { inner: Arc::new(inner) };
         pool.add_thread(&mut pool.inner.queue.lock())?;
         Ok(pool)
     }
@@ -67,11 +66,8 @@ impl ThreadPool {
         if queue.jobs.len() > queue.idle_threads && queue.threads < self.inner.threads_max {
             let _the_others_go_on = self.add_thread(&mut queue);
         }
-        let sleeper = queue.sleepers.pop();
         drop(queue);
-        if let Some(sleeper) = sleeper {
-            sleeper.notify_one();
-        }
+        self.inner.filled.notify_one();
     }
 
     /// Queues `work` immediately, so jobs run in the order of the calls.
@@ -100,22 +96,20 @@ impl Drop for ThreadPool {
         let mut queue = self.inner.queue.lock();
         queue.closed = true;
         queue.jobs.clear();
-        for sleeper in queue.sleepers.drain(..) {
-            sleeper.notify_one();
-        }
+        drop(queue);
+        self.inner.filled.notify_all();
     }
 }
 
 fn work(inner: &PoolInner) {
-    let wake_up = Arc::new(Condvar::new());
-    while let Some(job) = next(inner, &wake_up) {
+    while let Some(job) = next(inner) {
         // The panic hook has reported the panic. The caller gets `Stopped`; the thread continues.
         let _ = catch_unwind(AssertUnwindSafe(job));
         inner.queue.lock().idle_threads += 1;
     }
 }
 
-fn next(inner: &PoolInner, wake_up: &Arc<Condvar>) -> Option<PoolJob> {
+fn next(inner: &PoolInner) -> Option<PoolJob> {
     let mut queue = inner.queue.lock();
     loop {
         if let Some(job) = queue.jobs.pop_front() {
@@ -125,8 +119,6 @@ fn next(inner: &PoolInner, wake_up: &Arc<Condvar>) -> Option<PoolJob> {
         if queue.closed {
             return None;
         }
-        // This condition variable has no spurious wake-ups, so a thread is in the list only while it sleeps.
-        queue.sleepers.push(Arc::clone(wake_up));
-        wake_up.wait(&mut queue);
+        inner.filled.wait(&mut queue);
     }
 }

@@ -8,6 +8,7 @@
 //!   most, however many clients flood the node.
 //! - A turn that is likely to take [`LONG_TURN`] runs on one of a few other threads, where the operating system can preempt it.
 //!   Those are always the same, because each thread keeps a heap and the buffers of its codecs.
+//!   The change of threads costs a few percent of such a turn, so the only busy task of a node stays up to [`LONE_TURN_MAX`].
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -40,6 +41,8 @@ pub(super) struct TurnScheduler {
     pools: [OnceLock<io::Result<ThreadPool>>; QUEUE_LENGTHS.len()],
     /// The time of all turns in the pools, which the runtime's own metrics lack.
     long_turns_micros: AtomicU64,
+    /// The number of turns that have entered any queue. By it, a task knows whether others are busy too.
+    queued_turns: AtomicU64,
 }
 
 impl TurnScheduler {
@@ -52,6 +55,7 @@ impl TurnScheduler {
             queues,
             pools: Default::default(),
             long_turns_micros: AtomicU64::new(0),
+            queued_turns: AtomicU64::new(0),
         })
     }
 
@@ -65,9 +69,10 @@ impl TurnScheduler {
                 let queue = QUEUE_LENGTHS.partition_point(|least| *least <= length) - 1;
                 slot = Some(self.queues[queue].enter(task.history.charge()).await);
                 let start = || ThreadPool::start("ottla-long", self.threads);
-                if length >= LONG_TURN
-                    && let Ok(pool) = self.pools[queue].get_or_init(start)
-                {
+                let turn_number = self.queued_turns.fetch_add(1, Ordering::Relaxed);
+                let needs_pool = task.history.needs_pool(turn_number);
+                task.history.last_turn_number = Some(turn_number);
+                if needs_pool && let Ok(pool) = self.pools[queue].get_or_init(start) {
                     let Some(woken) = Box::pin(self.run_in_pool(pool, task, slot)).await else {
                         return;
                     };
@@ -152,7 +157,11 @@ impl ClientTask {
     fn take_turn(&mut self, context: &mut Context<'_>, slot: Option<TurnSlot>) -> Poll<()> {
         let began = Instant::now();
         let clock = ThreadClock::recent(began);
-        let granted = self.history.likely_length();
+        let mut granted = self.history.likely_length();
+        if slot.is_some() && !IS_POOL_THREAD.get() && self.history.wishes.next_length < LONG_TURN {
+            // A lone task may have long turns here, but the work that it announces can be far longer.
+            granted = granted.min(LONG_TURN - Duration::from_nanos(1));
+        }
         let wishes = TaskWishes { next_length: Duration::ZERO, ..self.history.wishes };
         let turn = CurrentTurn {
             began,
@@ -274,6 +283,8 @@ struct TurnHistory {
     longest: Duration,
     /// The number of further turns for which `longest` counts.
     turns_left: u128,
+    /// The number of the task's last queued turn among those of all tasks.
+    last_turn_number: Option<u64>,
     wishes: TaskWishes,
 }
 
@@ -296,6 +307,13 @@ impl TurnHistory {
 
     fn likely_length(&self) -> Duration {
         self.longest.max(self.wishes.next_length).max(self.likely_announced())
+    }
+
+    /// Whether the next turn, which has this number among all queued turns, must leave the runtime's threads.
+    fn needs_pool(&self, turn_number: u64) -> bool {
+        let is_alone = self.last_turn_number.is_some_and(|last| last + 1 == turn_number);
+        let limit = if is_alone { LONE_TURN_MAX } else { LONG_TURN };
+        self.wishes.next_length >= LONG_TURN || self.longest >= limit
     }
 
     /// The time that the next turn costs in its fair queue.
@@ -350,6 +368,8 @@ const QUEUE_LENGTHS: [Duration; 3] = [SHORT_TURN_MAX, LONG_TURN, Duration::from_
 /// The limit of a turn with announced long work. Each such turn may wait for another client's large batch, so with
 /// [`FULL_TURN`] a request of many small batches would wait that long dozens of times.
 const FULL_LONG_TURN: Duration = Duration::from_millis(20);
+/// The longest turn on the runtime's threads, if no other task has queued a turn since this task's last one.
+const LONE_TURN_MAX: Duration = Duration::from_millis(10);
 const REMEMBERED_TURNS_MAX: u128 = 32;
 
 #[cfg(test)]

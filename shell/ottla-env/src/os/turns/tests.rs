@@ -182,3 +182,16 @@ fn announced_work_delays_only_the_next_announced_work_of_its_task() {
     history.wishes.next_length = LONG_TURN;
     assert_eq!((history.likely_length(), history.charge()), (length, length));
 }
+
+#[test]
+fn only_a_lone_task_keeps_a_moderately_long_turn_on_the_threads_of_the_runtime() {
+    let needs_pool = |ms, turn_number, next_length| {
+        let mut history = TurnHistory { last_turn_number: Some(7), ..TurnHistory::default() };
+        history.add(Duration::from_millis(ms));
+        history.wishes.next_length = next_length;
+        history.needs_pool(turn_number)
+    };
+    assert_eq!([4, 6, 10].map(|ms| needs_pool(ms, 8, Duration::ZERO)), [false, false, true]);
+    assert_eq!([4, 6, 10].map(|ms| needs_pool(ms, 9, Duration::ZERO)), [false, true, true]);
+    assert!(needs_pool(0, 8, LONG_TURN));
+}
