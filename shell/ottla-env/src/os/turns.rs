@@ -65,12 +65,14 @@ impl TurnScheduler {
         loop {
             let length = task.history.likely_length();
             let mut slot = None;
+            let mut is_alone = false;
             if length >= SHORT_TURN_MAX && !task.history.wishes.skips_queues {
                 let queue = QUEUE_LENGTHS.partition_point(|least| *least <= length) - 1;
                 slot = Some(self.queues[queue].enter(task.history.charge()).await);
                 let start = || ThreadPool::start("ottla-long", self.threads);
                 let turn_number = self.queued_turns.fetch_add(1, Ordering::Relaxed);
                 let needs_pool = task.history.needs_pool(turn_number);
+                is_alone = task.history.is_alone(turn_number);
                 task.history.last_turn_number = Some(turn_number);
                 if needs_pool && let Ok(pool) = self.pools[queue].get_or_init(start) {
                     let Some(woken) = Box::pin(self.run_in_pool(pool, task, slot)).await else {
@@ -87,7 +89,7 @@ impl TurnScheduler {
                 if std::mem::replace(&mut has_run, true) {
                     return Poll::Ready(false);
                 }
-                task.take_turn(context, slot.take()).map(|()| true)
+                task.take_turn(context, slot.take(), is_alone).map(|()| true)
             });
             if turn_and_wake_up.await {
                 return;
@@ -115,7 +117,7 @@ impl TurnScheduler {
             let _context = runtime.enter();
             IS_CONTROL_THREAD.set(is_control_thread);
             IS_POOL_THREAD.set(true);
-            let polled = task.take_turn(&mut Context::from_waker(&waker), slot);
+            let polled = task.take_turn(&mut Context::from_waker(&waker), slot, false);
             collect_before_sleep();
             polled.is_pending().then_some(task)
         });
@@ -154,11 +156,18 @@ struct ClientTask {
 }
 
 impl ClientTask {
-    fn take_turn(&mut self, context: &mut Context<'_>, slot: Option<TurnSlot>) -> Poll<()> {
+    /// The only busy task of a node `is_alone`. Its turn may last longer, and goes by the wall clock. Each yield and each reading of
+    /// the thread's clock invites a context switch, and together they would cost a quick consumer several percent.
+    fn take_turn(
+        &mut self,
+        context: &mut Context<'_>,
+        slot: Option<TurnSlot>,
+        is_alone: bool,
+    ) -> Poll<()> {
         let began = Instant::now();
-        let clock = ThreadClock::recent(began);
+        let clock = (!is_alone).then(|| ThreadClock::recent(began));
         let mut granted = self.history.likely_length();
-        if slot.is_some() && !IS_POOL_THREAD.get() && self.history.wishes.next_length < LONG_TURN {
+        if is_alone && self.history.wishes.next_length < LONG_TURN {
             // A lone task may have long turns here, but the work that it announces can be far longer.
             granted = granted.min(LONG_TURN - Duration::from_nanos(1));
         }
@@ -166,6 +175,7 @@ impl ClientTask {
         let turn = CurrentTurn {
             began,
             granted,
+            limit: if is_alone { FULL_LONE_TURN } else { FULL_TURN },
             is_announced: false,
             spent_aside: Duration::ZERO,
             wishes,
@@ -177,7 +187,11 @@ impl ClientTask {
         let turn = CURRENT_TURN.get().unwrap_or(turn);
         let elapsed = began.elapsed();
         // Only processor time counts. A modest client's turn also lasts long if the thread is preempted, or waits for a sync.
-        let used = if elapsed < SHORT_TURN_MAX { elapsed } else { clock.used_since(began) };
+        let used = match clock {
+            Some(clock) if elapsed >= SHORT_TURN_MAX => clock.used_since(began),
+            // This is enough to move the next turn to the pool, where it is measured exactly.
+            _ => elapsed.min(LONE_TURN_MAX),
+        };
         match turn.is_announced {
             true => self.history.add_announced(used),
             false => self.history.add(used.saturating_sub(turn.spent_aside)),
@@ -210,7 +224,7 @@ pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 /// See [`crate::Env::is_turn_over`].
 pub(super) fn is_over() -> bool {
     CURRENT_TURN.get().is_some_and(|turn| {
-        turn.began.elapsed() >= if turn.is_announced { FULL_LONG_TURN } else { FULL_TURN }
+        turn.began.elapsed() >= if turn.is_announced { FULL_LONG_TURN } else { turn.limit }
     })
 }
 
@@ -244,6 +258,8 @@ struct CurrentTurn {
     began: Instant,
     /// The length for which the turn was scheduled.
     granted: Duration,
+    /// The time after which the task should yield, unless it has announced long work.
+    limit: Duration,
     /// The task has announced long work, and does it in this turn.
     is_announced: bool,
     /// The time in [`aside`], which has delayed no other task.
@@ -309,10 +325,13 @@ impl TurnHistory {
         self.longest.max(self.wishes.next_length).max(self.likely_announced())
     }
 
+    fn is_alone(&self, turn_number: u64) -> bool {
+        self.last_turn_number.is_some_and(|last| last + 1 == turn_number)
+    }
+
     /// Whether the next turn, which has this number among all queued turns, must leave the runtime's threads.
     fn needs_pool(&self, turn_number: u64) -> bool {
-        let is_alone = self.last_turn_number.is_some_and(|last| last + 1 == turn_number);
-        let limit = if is_alone { LONE_TURN_MAX } else { LONG_TURN };
+        let limit = if self.is_alone(turn_number) { LONE_TURN_MAX } else { LONG_TURN };
         self.wishes.next_length >= LONG_TURN || self.longest >= limit
     }
 
@@ -370,6 +389,8 @@ const QUEUE_LENGTHS: [Duration; 3] = [SHORT_TURN_MAX, LONG_TURN, Duration::from_
 const FULL_LONG_TURN: Duration = Duration::from_millis(20);
 /// The longest turn on the runtime's threads, if no other task has queued a turn since this task's last one.
 const LONE_TURN_MAX: Duration = Duration::from_millis(10);
+/// Such a task yields after this time instead of [`FULL_TURN`].
+const FULL_LONE_TURN: Duration = Duration::from_millis(4);
 const REMEMBERED_TURNS_MAX: u128 = 32;
 
 #[cfg(test)]
