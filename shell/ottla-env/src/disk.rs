@@ -356,6 +356,13 @@ pub trait File: Send + Sync + 'static {
     /// # Errors
     /// Those of sync_file_range(2).
     fn start_writeback(&self, position: u64, len: u64) -> io::Result<()>;
+    /// Waits for the writeback of a range, as far as it has started. This makes nothing durable.
+    ///
+    /// # Errors
+    /// Those of sync_file_range(2). Treat one like a failed sync, because the next sync will not report it again.
+    fn wait_for_writeback(&self, _position: u64, _len: u64) -> io::Result<()> {
+        Ok(())
+    }
     /// Gives the operating system advice about a range. It may be ignored.
     fn advise(&self, position: u64, len: u64, advice: Advice);
     /// Whether the file is known to have no name any more, so that only its handles keep its space.

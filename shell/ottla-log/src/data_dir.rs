@@ -22,13 +22,15 @@ use crate::error::DiskError;
 use crate::fault::{Failed, LogError, OpenError};
 use crate::kafka_dir::meta_properties::MetaProperties;
 use crate::migration;
-use crate::options::{DataDirOptions, TopicIdPartition};
+use crate::options::{DataDirOptions, FlushMode, TopicIdPartition};
 use crate::partition::PartitionLog;
 use crate::registry::LogRegistry;
 use crate::upkeep::flusher::{Flusher, expire_producers, run_retention};
 use crate::upkeep::removal::remove_leftovers;
+use crate::upkeep::syncer::LogSyncer;
 use crate::volume::Volume;
 use crate::write::checkpoint::{CopyState, encode_name};
+use crate::write::sync_requests::SyncProgress;
 use crate::write::wal::WalEpochId;
 
 mod candidate;
@@ -113,6 +115,13 @@ impl<E: Env> DataDir<E> {
         let flusher = Flusher::new(volume.clone(), registry.clone(), epoch_id);
         let flusher = run_needed(&volume, "ottla-flusher", flusher.run());
         tasks.push(volume.env.spawn_dedicated("ottla-flusher", flusher));
+        if volume.options.flush == FlushMode::None {
+            let syncer = || LogSyncer { volume: volume.clone(), registry: registry.clone() };
+            let rounds = run_needed(&volume, "ottla-sync", syncer().run_rounds());
+            tasks.push(volume.env.spawn_dedicated("ottla-sync", rounds));
+            let timers = run_needed(&volume, "ottla-sync-ms", syncer().run_timers());
+            tasks.push(volume.env.spawn_dedicated("ottla-sync-ms", timers));
+        }
         remove_leftovers(&volume);
         let mut names = TopicNames::default();
         registry.all().iter().for_each(|partition| names.add(partition.id()));
@@ -312,6 +321,23 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.wait_durable(lsn).await
     }
 
+    /// Waits for a round of the syncs of `flush.messages`; see [`crate::Appended::sync_round`].
+    ///
+    /// # Errors
+    /// If the directory goes offline or is closed first.
+    pub async fn wait_synced(&self, round: u64) -> Result<(), Failed> {
+        let mut progress = self.inner.volume.sync_requests.progress.subscribe();
+        drop(progress.wait_for(|now| now.rounds_done >= round || now.has_ended).await);
+        if self.sync_progress().rounds_done >= round {
+            return Ok(());
+        }
+        Err(self.failed().unwrap_or_else(|| Failed("it is being closed".into())))
+    }
+
+    pub(crate) fn sync_progress(&self) -> SyncProgress {
+        *self.inner.volume.sync_requests.progress.borrow()
+    }
+
     /// Waits until all entries below `lsn` survive a power cut. In `flush=none` it syncs them.
     ///
     /// # Errors
@@ -447,6 +473,7 @@ impl<E: Env> DataDir<E> {
     }
 
     async fn end(&self) {
+        self.inner.volume.sync_requests.stop();
         let tasks = std::mem::take(&mut *self.inner.tasks.lock());
         for task in tasks.into_iter().rev() {
             // A loop that ended early has logged the reason.

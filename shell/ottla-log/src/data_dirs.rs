@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use crate::config::LogConfig;
 use crate::data_dir::{DataDir, PlannedDir};
-use crate::fault::{Failed, LogError, OpenError};
+use crate::fault::{LogError, OpenError};
 use crate::migration;
 use crate::options::{DataDirOptions, DirIndex, TopicIdPartition};
 use crate::partition::PartitionLog;
@@ -32,41 +32,16 @@ mod export;
 mod run_state;
 mod log_dir_check;
 mod duplicates;
+mod positions;
 
 use duplicates::{finish_moves, settle_duplicates};
 use log_dir_check::{check_dir_list, read_runs_again, settle_owner};
 pub use log_dir_check::{check_log_dirs, metadata_home};
 pub use ottla_repair::last_run::{IntactRun, RunStage};
+pub use positions::WalPositions;
 
 /// Limit for the number of partitions that have a preferred directory and do not exist yet.
 const PREFERRED_MAX: usize = 100_000;
-
-/// A write-ahead log position for each data directory that a request wrote to. The request's writes are durable once every
-/// directory is durable up to its position.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct WalPositions {
-    /// The position in the first directory. Most nodes have no other.
-    first: u64,
-    others: Vec<(DirIndex, u64)>,
-}
-
-impl WalPositions {
-    /// Raises the position of directory `dir` to at least `lsn`.
-    pub fn raise(&mut self, dir: DirIndex, lsn: u64) {
-        if dir.is_first() {
-            self.first = self.first.max(lsn);
-            return;
-        }
-        match self.others.iter_mut().find(|(other, _)| *other == dir) {
-            Some((_, known)) => *known = lsn.max(*known),
-            None => self.others.push((dir, lsn)),
-        }
-    }
-
-    fn positions(&self) -> impl Iterator<Item = (DirIndex, u64)> {
-        std::iter::once((DirIndex::FIRST, self.first)).chain(self.others.iter().copied())
-    }
-}
 
 /// All data directories of a node. Cheap to clone.
 pub struct DataDirs<E: Env> {
@@ -441,32 +416,6 @@ impl<E: Env> DataDirs<E> {
             if !is_copy {
                 outcome = outcome.and(deleted);
             }
-        }
-        outcome
-    }
-
-    /// Whether each directory is durable up to its position in `mark`.
-    pub fn is_durable(&self, mark: &WalPositions) -> bool {
-        mark.positions().all(|(dir, lsn)| lsn <= self.at(dir).durable())
-    }
-
-    /// Whether a directory has failed before it reached its position in `mark`, so that those entries can never become durable.
-    pub fn has_lost(&self, mark: &WalPositions) -> bool {
-        let is_lost = |(dir, lsn): (DirIndex, u64)| {
-            let dir = self.at(dir);
-            lsn > dir.durable() && dir.failed().is_some()
-        };
-        mark.positions().any(is_lost)
-    }
-
-    /// Waits until each directory is durable up to its position in `mark`.
-    ///
-    /// # Errors
-    /// If one of the directories goes offline first.
-    pub async fn wait_durable(&self, mark: &WalPositions) -> Result<(), Failed> {
-        let mut outcome = Ok(());
-        for (dir, lsn) in mark.positions() {
-            outcome = self.at(dir).wait_durable(lsn).await.and(outcome);
         }
         outcome
     }

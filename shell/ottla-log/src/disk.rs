@@ -7,3 +7,5 @@ pub(crate) mod unsynced;
 pub(crate) mod freeing;
 pub(crate) mod trouble;
 pub(crate) mod pacer;
+pub(crate) mod io_scheduler;
+mod window;

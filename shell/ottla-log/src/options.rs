@@ -318,6 +318,8 @@ pub struct Appended {
     pub lsn: u64,
     /// The directory of the partition.
     pub dir_index: DirIndex,
+    /// If `flush.messages` asks for a sync, the round of syncs that the acknowledgement must wait for too. Otherwise 0.
+    pub sync_round: u64,
     /// The log already has the batch. The offsets are those of the first attempt.
     pub duplicate: bool,
 }

@@ -14,6 +14,8 @@ mod cleaning;
 mod cold;
 mod damaged;
 mod flush;
+mod flush_policy;
+mod page_cache;
 mod folder;
 mod gaps;
 mod accepted_loss;
@@ -247,7 +249,10 @@ impl<E: Env> PartitionLog<E> {
     /// Sets the configuration for later appends, flushes and retention.
     pub fn set_config(&self, config: impl Into<Arc<LogConfig>>) {
         let mut state = self.state.lock();
-        state.config = config.into();
+        let former = std::mem::replace(&mut state.config, config.into());
+        if state.config.flush_ms < former.flush_ms {
+            self.schedule_sync(&mut state);
+        }
         state.is_configured = true;
         state.was_untiered |= !state.config.tier.is_on;
         self.stop_unwanted_cleaning(&mut state);
@@ -371,6 +376,28 @@ impl<E: Env> PartitionLog<E> {
         is_cached
     }
 
+    /// Makes a `change` after which more records may be durable, and moves the high watermark or tells the listener.
+    fn advance_durable(&self, change: impl FnOnce(&mut LogState)) {
+        let (moved, replicated, listener, offsets) = {
+            let mut state = self.state.lock();
+            let before = state.committable_end();
+            change(&mut state);
+            let end = state.committable_end();
+            let replicated = state.role.replicated;
+            let moved = if replicated { end > before } else { state.raise_high_watermark(end) };
+            (moved, replicated, state.listener.clone(), state.reported_offsets())
+        };
+        if !moved {
+            return;
+        }
+        let Some(listener) = listener else { return };
+        if replicated {
+            listener.on_durable(offsets, &|offset| self.advance_high_watermark(offset));
+        } else {
+            listener.on_progress(&self.id, offsets, MovedOffset::HighWatermark);
+        }
+    }
+
     fn notify(&self, what: MovedOffset) {
         let (listener, offsets) = {
             let state = self.state.lock();
@@ -431,29 +458,14 @@ impl<E: Env> Staged for PartitionLog<E> {
     }
 
     fn became_durable(&self, lsn: u64, is_direct: bool) {
-        let (moved, replicated, listener, offsets) = {
-            let mut state = self.state.lock();
+        self.advance_durable(|state| {
             let appended_end = state.wal.take_durable(lsn);
             // Remember the position of the `Stored` entry, which says that the records were written straight to a segment. With
             // `flush=none`, later records rely on that entry. Only appends get such an entry.
             if is_direct && appended_end.is_some() {
                 state.wal.direct_append_lsn = lsn;
             }
-            let before = state.offsets.durable_end;
-            let end = appended_end.unwrap_or(before);
-            state.offsets.durable_end = end;
-            let replicated = state.role.replicated;
-            let moved = if replicated { end > before } else { state.raise_high_watermark(end) };
-            (moved, replicated, state.listener.clone(), state.reported_offsets())
-        };
-        if !moved {
-            return;
-        }
-        let Some(listener) = listener else { return };
-        if replicated {
-            listener.on_durable(offsets, &|offset| self.advance_high_watermark(offset));
-        } else {
-            listener.on_progress(&self.id, offsets, MovedOffset::HighWatermark);
-        }
+            state.offsets.durable_end = appended_end.unwrap_or(state.offsets.durable_end);
+        });
     }
 }

@@ -6,3 +6,4 @@ pub mod index;
 pub(crate) mod open_file;
 pub(crate) mod handles;
 pub(crate) mod salvage;
+pub(crate) mod scheduled;

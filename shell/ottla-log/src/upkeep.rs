@@ -7,3 +7,4 @@ pub(crate) mod cleaning;
 pub(crate) mod rewrite;
 pub(crate) mod aside_check;
 pub(crate) mod flusher;
+pub(crate) mod syncer;

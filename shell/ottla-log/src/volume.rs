@@ -22,12 +22,15 @@ use crate::error::{DiskError, SYNC};
 use crate::fault::LogError;
 use crate::options::DataDirOptions;
 use crate::read::handles::Handles;
+use crate::read::index::FileView;
+use crate::read::scheduled::ScheduledView;
 use crate::repair::aside::AsideLogs;
 use crate::repair::damage::DamageMarks;
 use crate::repair::loss::Losses;
 use crate::repair::manifest::ManifestFile;
 use crate::repair::owner::FolderOwner;
 use crate::repair::removal_log::RemovalLog;
+use crate::write::sync_requests::SyncRequests;
 use crate::write::wal::Wal;
 
 /// Counters for the checkpoints since startup, which are numbered from 1.
@@ -62,6 +65,7 @@ pub(crate) struct Volume<E: Env> {
     pub(crate) handles: Handles<E::Disk>,
     pub(crate) freeing: Freeing<E::Disk>,
     pacer: Mutex<Pacer>,
+    pub(crate) sync_requests: SyncRequests,
     /// The free and the total bytes of the disk, as the flusher last measured them.
     pub(crate) measured_space: Mutex<Option<(u64, u64)>>,
     /// The size of all logs, and the time at which it was summed up.
@@ -102,6 +106,7 @@ impl<E: Env> Volume<E> {
             handles: Handles::new(env.disk().clone(), options.handles_max),
             freeing: Freeing::new(env.disk().clone(), options.handles_max),
             pacer: Mutex::default(),
+            sync_requests: SyncRequests::default(),
             measured_space: Mutex::default(),
             summed_size: Mutex::default(),
             env,
@@ -178,6 +183,12 @@ impl<E: Env> Volume<E> {
         if let Some(pause) = pause.filter(|pause| !pause.is_zero()) {
             self.env.sleep(pause).await;
         }
+    }
+
+    /// The first `size` bytes of a file, for a reader of old records.
+    pub(crate) fn scheduled<'a, F>(&'a self, file: &'a F, size: u64) -> ScheduledView<'a, E, F> {
+        let view = FileView { file, size };
+        ScheduledView { env: &self.env, scheduler: &self.wal.scheduler, view }
     }
 
     /// The folder of a partition.

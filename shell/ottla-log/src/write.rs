@@ -8,3 +8,4 @@ pub(crate) mod tail;
 pub(crate) mod wal;
 pub(crate) mod checkpoint;
 pub(crate) mod space;
+pub(crate) mod sync_requests;

@@ -306,6 +306,14 @@ impl File for OsFile {
         }
     }
 
+    #[cfg(target_os = "linux")]
+    fn wait_for_writeback(&self, position: u64, len: u64) -> io::Result<()> {
+        if portable::is_on() {
+            return Ok(());
+        }
+        uninterrupted(|| linux_file::wait_for_writeback(&self.file, position, len))
+    }
+
     fn is_deleted(&self) -> bool {
         watched(|| rustix::fs::fstat(&self.file)).is_ok_and(|found| found.st_nlink == 0)
     }

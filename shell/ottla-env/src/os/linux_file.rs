@@ -15,7 +15,7 @@ use rustix::param::page_size;
 use super::calls::watched;
 use crate::disk::{Advice, OtherUsers};
 
-pub(super) use writeback::start as start_writeback;
+pub(super) use writeback::{start as start_writeback, wait as wait_for_writeback};
 
 /// The distance between two bytes that are read to test whether a range is cached. The page cache reads ahead in steps of about
 /// this size.
@@ -133,6 +133,8 @@ mod writeback {
     use std::io;
     use std::os::fd::AsRawFd;
 
+    /// Waits for the pages that are being written.
+    const SYNC_FILE_RANGE_WAIT_BEFORE: c_uint = 1;
     /// Starts writing dirty pages and does not wait for them.
     const SYNC_FILE_RANGE_WRITE: c_uint = 2;
 
@@ -141,11 +143,18 @@ mod writeback {
     }
 
     pub(in crate::os) fn start(file: &File, position: u64, len: u64) -> io::Result<()> {
+        call(file, position, len, SYNC_FILE_RANGE_WRITE)
+    }
+
+    pub(in crate::os) fn wait(file: &File, position: u64, len: u64) -> io::Result<()> {
+        call(file, position, len, SYNC_FILE_RANGE_WAIT_BEFORE)
+    }
+
+    fn call(file: &File, position: u64, len: u64, flags: c_uint) -> io::Result<()> {
         let position = i64::try_from(position).map_err(io::Error::other)?;
         let len = i64::try_from(len).map_err(io::Error::other)?;
         // SAFETY: the descriptor is open while `file` is borrowed; no memory is passed.
-        let answer =
-            unsafe { sync_file_range(file.as_raw_fd(), position, len, SYNC_FILE_RANGE_WRITE) };
+        let answer = unsafe { sync_file_range(file.as_raw_fd(), position, len, flags) };
         if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 }

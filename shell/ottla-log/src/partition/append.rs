@@ -15,7 +15,7 @@ use super::{LogState, MovedOffset, PartitionLog};
 use crate::config::LogConfig;
 use crate::fault::{AppendError, LogError};
 use crate::kafka_dir::METADATA_FOLDER;
-use crate::options::{AppendOptions, Appended, DirIndex, RecordsBuffer};
+use crate::options::{AppendOptions, Appended, DirIndex, FlushMode, RecordsBuffer};
 use crate::producers::{BatchMemory, EndMarker, Producers, SequenceCheck, end_marker};
 use crate::segment::is_out_of_reach;
 use crate::validate::{
@@ -33,6 +33,8 @@ const TOO_LARGE: &str = "the records take more than a quarter of the write-ahead
     ottla.wal.size.max";
 /// Log append time of a topic that keeps the producers' timestamps.
 const NO_TIME: i64 = -1;
+/// For this long after a bulk append, the partition's smaller appends count as a part of its flood.
+const BULK_MEMORY_MS: u64 = 1_000;
 
 impl<E: Env> PartitionLog<E> {
     /// Appends whole batches. The log keeps a reference to large batches instead of copying them, so they must not be a small part
@@ -58,8 +60,17 @@ impl<E: Env> PartitionLog<E> {
         records: Bytes,
         options: &AppendOptions,
     ) -> Result<Appended, AppendError> {
+        let state = self.state.lock();
+        // Clone the value, not the `Arc`: all partitions of a topic share its reference count, which would be contended.
+        let config = LogConfig::clone(&state.config);
+        let is_bulk = self.volume.wal.is_bulk(state.wal.pending_bytes + records.len());
+        let writeback_mark = state.wal.writeback_mark;
+        drop(state);
+        if self.volume.options.flush == FlushMode::None && !self.id.topic.starts_with("__") {
+            self.volume.wal.admit_unsynced(writeback_mark)?;
+        }
         match options.origin {
-            BatchOrigin::Client => self.volume.wal.admit(records.len())?,
+            BatchOrigin::Client => self.volume.wal.admit(records.len(), is_bulk)?,
             // A follower accepts records of internal topics even on a full disk, because they can free space, for example by
             // deleting a topic.
             BatchOrigin::Replica if !self.id.topic.starts_with("__") => {
@@ -67,8 +78,6 @@ impl<E: Env> PartitionLog<E> {
             }
             BatchOrigin::Replica | BatchOrigin::Coordinator => {}
         }
-        // Clone the value, not the `Arc`: all partitions of a topic share its reference count, which would be contended.
-        let config = LogConfig::clone(&self.state.lock().config);
         let rules = BatchRules {
             config: &config,
             origin: options.origin,
@@ -185,7 +194,12 @@ impl<E: Env> PartitionLog<E> {
         };
         let lsn = placed.lsn;
         let epoch = (!replica).then_some(options.leader_epoch);
+        let former_end = state.offsets.log_end;
         apply_batches(state, &validated.batches, &markers, placed, memory, epoch);
+        self.note_load(state, records.len(), options);
+        if self.volume.options.flush == FlushMode::None {
+            self.apply_flush_policy(state, former_end);
+        }
         let appended = Appended {
             base_offset: first,
             last_offset: state.offsets.log_end - 1,
@@ -193,9 +207,26 @@ impl<E: Env> PartitionLog<E> {
             log_start_offset: state.log_start_offset(),
             lsn,
             dir_index: self.dir_index(),
+            sync_round: state.syncs.last_round(),
             duplicate: false,
         };
         Ok((appended, state.role.replicated))
+    }
+
+    /// Tells the I/O scheduler whether the append that was just staged is a bulk append, or one that it should protect.
+    fn note_load(&self, state: &mut LogState, len: usize, options: &AppendOptions) {
+        let wal = &self.volume.wal;
+        if wal.is_bulk(state.wal.pending_bytes) {
+            state.wal.bulk_append_ms = options.now_ms;
+            if options.origin == BatchOrigin::Client {
+                wal.note_bulk_append(len, state.wal.applied_lsn);
+            }
+        } else if options.now_ms.abs_diff(state.wal.bulk_append_ms) > BULK_MEMORY_MS
+            // A node always appends to internal topics, so they would keep the limits on for ever.
+            && !self.id.topic.starts_with("__")
+        {
+            wal.scheduler.note_small_append();
+        }
     }
 
     /// Stages an entry of this partition in the write-ahead log.
@@ -331,7 +362,7 @@ fn apply_batches(
         state.derived.producers = Producers::new().into();
     }
     assert!(at == range.end, "the entry holds exactly the validated batches");
-    state.wal.push(lsn, state.offsets.log_end);
+    state.wal.push(lsn, state.offsets.log_end, range.len());
     if planted(Plant::HighWatermarkAtAppend) {
         state.raise_high_watermark(state.offsets.log_end);
     }
@@ -378,6 +409,7 @@ fn retry_answer(
         log_start_offset: state.log_start_offset(),
         lsn: if planted(Plant::DuplicateAnsweredEarly) { 0 } else { state.wal.applied_lsn },
         dir_index,
+        sync_round: state.syncs.last_round(),
         duplicate: true,
     }
 }

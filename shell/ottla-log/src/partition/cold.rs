@@ -201,7 +201,7 @@ impl<E: Env> PartitionLog<E> {
     ) -> io::Result<Option<ColdRecords<E>>> {
         let file = self.open_file(view, SegmentFileKind::Log).map_err(|error| error.source)?;
         let from = offsets.start;
-        let source = FileView { file: &**file, size: view.record.size };
+        let source = self.volume.scheduled(&**file, view.record.size);
         let entry = self.index_entry(view, from).map_err(io::Error::other)?;
         let start = u64::from(entry.position);
         note_read_ahead(&file, start, limits.max_bytes, view.record.size);
@@ -221,7 +221,7 @@ impl<E: Env> PartitionLog<E> {
             .then_some(run.range.end),
         };
         if let Some(end) = gap_end {
-            verify_near(&file, view, entry, end)?;
+            verify_near(&file, &source, view, entry, end)?;
             verify_edges(&source, view, start..end, from, run.as_ref())?;
         }
         let has_other_epoch = |header| {
@@ -403,15 +403,15 @@ const DROPPED_BYTES: u64 = 2 << 20;
 /// this stops at most [`VERIFY_BYTES`] after `end`.
 fn verify_near<F: ottla_env::File>(
     file: &OpenFile<F>,
+    source: &impl ReadAt,
     view: &SegmentView,
     entry: OffsetEntry,
     end: u64,
 ) -> io::Result<()> {
     let size = view.record.size;
     let from = u64::from(entry.position);
-    let source = FileView { file: &**file, size };
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
-    let indexed = if from == 0 { None } else { HeaderWalk::short(&source, from).next_batch()? };
+    let indexed = if from == 0 { None } else { HeaderWalk::short(source, from).next_batch()? };
     if indexed.is_some_and(|(_, header)| header.last_offset() > entry.offset) {
         return Err(invalid(format!("the offset index is wrong at byte {from} of the log")));
     }
@@ -423,7 +423,7 @@ fn verify_near<F: ottla_env::File>(
     let unread_end = ordered.end;
     let mut walk = BatchWalk::new(ordered.end);
     while ordered.end <= end.saturating_add(VERIFY_BYTES) {
-        let next = walk.next_batch(&source)?.map_err(|damage| invalid(damage.to_string()))?;
+        let next = walk.next_batch(source)?.map_err(|damage| invalid(damage.to_string()))?;
         let Some((position, header, _)) = next else { break };
         let expected = ordered.next_offset;
         if header.base_offset < expected || header.next_offset() > view.end {

@@ -5,6 +5,7 @@
 //! earlier records.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use ottla_env::Env;
 use ottla_plant::{Plant, planted};
@@ -23,6 +24,8 @@ const BACKLOG_FACTOR: u64 = 8;
 const BACKLOG_BYTES: u64 = 1 << 20;
 /// With `flush=none`, a new log gets its folder early once it has about this many bytes. Logs with few records need none yet.
 const EARLY_FLUSH_BYTES: u64 = 64 << 10;
+/// About the time of a step on a disk at its limit.
+const SCARCE_LOCK_WAIT: Duration = Duration::from_millis(20);
 
 impl<E: Env> PartitionLog<E> {
     pub(super) fn append_batches_directly(&self) -> Result<DirectAppendResult, DiskError> {
@@ -32,8 +35,12 @@ impl<E: Env> PartitionLog<E> {
             return Ok(DirectAppendResult::Refused);
         }
         // Do not wait for the lock. The flusher, a truncation or retention may hold it for long, and all other partitions would
-        // wait too.
-        let Some(mut written) = self.files.try_lock() else {
+        // wait too. But on a disk at its limit, each refusal gives the flusher more to write, which causes the next refusal.
+        let mut files = self.files.try_lock();
+        if files.is_none() && self.volume.wal.is_bandwidth_scarce() {
+            files = self.files.try_lock_for(SCARCE_LOCK_WAIT);
+        }
+        let Some(mut written) = files else {
             return Ok(DirectAppendResult::Refused);
         };
         let is_durable = self.volume.options.flush == FlushMode::Wal;

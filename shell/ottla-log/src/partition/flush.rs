@@ -53,9 +53,6 @@ const WRITE_BYTES_MAX: usize = 256 << 10;
 /// Smaller batches count as this large, so that a write of many tiny ones does not hold the partition's lock for long.
 const SLICE_BYTES_MIN: usize = 512;
 
-/// Small writes start the writeback of a segment once in this many bytes.
-const WRITEBACK_BYTES: u64 = 1 << 20;
-
 /// The segment file that was written last. The reference is weak, so the cache of open files may close the file at any time.
 pub(super) struct RecentFile<D: Disk> {
     base_offset: i64,
@@ -302,7 +299,7 @@ impl<E: Env> PartitionLog<E> {
         let path = || self.log_path(chunk.base_offset);
         let failed = |error| DiskError::at("write", &path())(error);
         let range = chunk.position..chunk.position + length as u64;
-        write_cached(&file, &slices, range, chunk.is_unread).map_err(failed)?;
+        self.write_cached(&file, &slices, range, chunk.is_unread).map_err(failed)?;
         if !is_known {
             written.note_file(&path());
             let recent = RecentFile { base_offset: chunk.base_offset, file: Arc::downgrade(&file) };
@@ -458,40 +455,6 @@ pub(super) fn piece_end(state: &LogState, bytes_max: u64) -> i64 {
         }
     }
     i64::MAX
-}
-
-/// Writes to a range of the file through the page cache.
-fn write_cached<F: File>(
-    file: &OpenFile<F>,
-    slices: &[&[u8]],
-    range: Range<u64>,
-    is_unread: bool,
-) -> io::Result<()> {
-    // An uncached write starts its writeback at once, which is not worth it for a small write.
-    if is_unread && range.end - range.start >= WRITE_BYTES_MAX as u64 / 4 {
-        // Do not mark the range as verified. It leaves the page cache, so its first reader gets it from the disk and must check the
-        // CRC.
-        file.write_all_uncached_at(slices, range.start)?;
-        let _ = file.start_writeback(range.start, range.end - range.start);
-        return Ok(());
-    }
-    file.write_all_vectored_at(slices, range.start)?;
-    file.mark_checked(range.clone());
-    // This only smooths the load on the disk. The sync before the checkpoint makes the bytes durable.
-    if let Some(due) = writeback_due(range.start, range.end) {
-        let _ = file.start_writeback(due.start, due.end - due.start);
-    }
-    Ok(())
-}
-
-/// The range whose writeback a write to `start..end` should start, if any.
-fn writeback_due(start: u64, end: u64) -> Option<Range<u64>> {
-    if end - start >= WRITE_BYTES_MAX as u64 / 4 {
-        return Some(start..end);
-    }
-    let before = start / WRITEBACK_BYTES;
-    let after = end / WRITEBACK_BYTES;
-    (before < after).then(|| before * WRITEBACK_BYTES..after * WRITEBACK_BYTES)
 }
 
 /// Takes the next batches for the last segment, at most as many as fit one write. `None` if the first of them needs a

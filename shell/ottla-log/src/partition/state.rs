@@ -5,6 +5,7 @@ mod cleaning;
 mod derived;
 mod files;
 mod offsets;
+mod syncs;
 mod tier;
 mod wal_progress;
 
@@ -26,6 +27,7 @@ pub(crate) use cleaning::{CleaningState, DroppedFiles, Replacement, ReplacementS
 use derived::DerivedState;
 use files::{FileWork, SegmentList};
 use offsets::LogOffsets;
+use syncs::PendingSyncs;
 pub use tier::TieredPrefix;
 pub(crate) use wal_progress::WalProgress;
 
@@ -46,6 +48,7 @@ pub(crate) struct LogState {
     pub(crate) derived: DerivedState,
     pub(crate) guards: Lazy<VerificationGuards>,
     pub(crate) wal: WalProgress,
+    pub(crate) syncs: Lazy<PendingSyncs>,
     pub(crate) segments: SegmentList,
     pub(crate) file_work: FileWork,
     pub(crate) cleaning: Lazy<CleaningState>,
@@ -72,6 +75,7 @@ impl LogState {
             derived: DerivedState::new(),
             guards: Lazy::new(),
             wal: WalProgress::new(),
+            syncs: Lazy::new(),
             segments: SegmentList::new(),
             file_work: FileWork::new(),
             cleaning: Lazy::new(),
@@ -157,7 +161,7 @@ impl LogState {
     /// The offsets that callers see. The log start offset and the last stable offset are derived here and stored nowhere, so this
     /// is where the order of all five is asserted.
     pub(crate) fn reported_offsets(&self) -> Offsets {
-        let LogOffsets { local_log_start, high_watermark, durable_end, log_end, .. } = self.offsets;
+        let LogOffsets { local_log_start, high_watermark, log_end, .. } = self.offsets;
         let unstable = self.derived.producers.first_unstable_offset().unwrap_or(i64::MAX);
         let last_stable = unstable.max(local_log_start).min(high_watermark);
         let offsets = Offsets {
@@ -165,11 +169,18 @@ impl LogState {
             local_log_start_offset: crate::options::LocalLogStartOffset(local_log_start),
             last_stable,
             high_watermark,
-            durable_end,
+            durable_end: self.committable_end(),
             log_end,
         };
         offsets.assert_ordered();
         offsets
+    }
+
+    /// The end of the durable records that wait for no sync of `flush.messages`. Replication and the high watermark go by it, so
+    /// that neither a consumer nor a leader counts on a record before its sync.
+    #[inline]
+    pub(crate) fn committable_end(&self) -> i64 {
+        self.offsets.durable_end.min(self.syncs.first_waiting_offset())
     }
 
     /// Adds a batch that is in the write-ahead log. Records enter the log through this function, and in a recovery also through
@@ -233,7 +244,7 @@ impl LogState {
     /// records are committed. Returns whether the high watermark moved.
     pub(crate) fn note_commit(&mut self, offset: i64, replicated: bool) -> bool {
         self.role.replicated = replicated;
-        let offset = if replicated { offset } else { self.offsets.durable_end.max(offset) };
+        let offset = if replicated { offset } else { self.committable_end().max(offset) };
         self.raise_high_watermark(offset)
     }
 
@@ -275,6 +286,9 @@ impl LogState {
         self.segments.rewrites += 1;
         self.derived.truncate(offset);
         self.wal.truncate(offset);
+        if let Some(syncs) = self.syncs.existing() {
+            syncs.rounds.retain(|(_, first)| *first < offset);
+        }
         self.role.presumed_commit = self.role.presumed_commit.min(offset);
         let cuts_segments = self.offsets.flushed_end > offset;
         self.offsets.truncate(offset);
@@ -295,6 +309,9 @@ impl LogState {
         self.tail.clear();
         self.derived.clear();
         self.wal.clear();
+        if let Some(syncs) = self.syncs.existing() {
+            syncs.rounds.clear();
+        }
         (self.role.presumed_commit, self.role.doubt) = (0, None);
         self.role.is_start_guessed = false;
         (self.offsets, self.tier_start) = (LogOffsets::empty_at(offset), None);

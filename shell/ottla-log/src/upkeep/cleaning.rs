@@ -426,7 +426,7 @@ impl<E: Env> Cleaning<E> {
                 self.reader = Some(SegmentReader { record, file, walk, position: 0, offsets });
             }
             let Some(reader) = &mut self.reader else { continue };
-            let source = FileView { file: &**reader.file, size: reader.record.size };
+            let source = self.log.volume().scheduled(&**reader.file, reader.record.size);
             let next = reader.walk.next_batch(&source);
             match next.map_err(|error| DiskError::at("read", &self.log.folder())(error))? {
                 Ok(Some((position, header, batch))) => {

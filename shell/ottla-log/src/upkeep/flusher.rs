@@ -93,6 +93,8 @@ pub(crate) struct Flusher<E: Env> {
     /// Earliest time of a checkpoint that only the log cleaner needs.
     cleaner_turn: MonoTime,
     checkpoint_timer: CheckpointTimer,
+    /// The duration of the last checkpoint.
+    checkpoint_time: Duration,
     /// Numbers of the logs with `retention.bytes` that have grown. Retention checks them right after the flush, because at a high
     /// rate they would be many times too large by its next regular run.
     grown: Vec<u64>,
@@ -124,6 +126,7 @@ impl<E: Env> Flusher<E> {
         let space = Space::new(volume.env.disk(), &volume.options);
         Flusher {
             checkpoint_timer: CheckpointTimer::new(now, &volume.options),
+            checkpoint_time: Duration::ZERO,
             grown: Vec::new(),
             trimmed: None,
             has_expired_files: false,
@@ -155,7 +158,10 @@ impl<E: Env> Flusher<E> {
             free_space(&self.volume);
             // Update the pacer, so that it learns the normal duration of a write even while no background work runs.
             drop(self.volume.pacer());
-            if !self.space.is_short() && wal.wants_spare() {
+            if !self.space.is_short()
+                && wal.wants_spare()
+                && !wal.prefers_checkpoint(self.checkpoint_time)
+            {
                 self.wait_for_disk(|volume| volume.wal.prepare()).await;
             }
             if self.needs_buffers() {
@@ -221,7 +227,9 @@ impl<E: Env> Flusher<E> {
         if needs_files && since_checkpoint > 0 {
             return DueWork::Checkpoint;
         }
-        if since_checkpoint > options.checkpoint_bytes {
+        if since_checkpoint > options.checkpoint_bytes
+            || since_checkpoint > 0 && wal.prefers_checkpoint(self.checkpoint_time)
+        {
             return DueWork::FlushAndCheckpoint;
         }
         let unflushed = next.saturating_sub(wal.flushed());
@@ -321,6 +329,7 @@ impl<E: Env> Flusher<E> {
         }
         self.volume.checkpoints.done.store(number, Ordering::Release);
         self.checkpoint_timer.note_checkpoint(began, self.volume.env.now());
+        self.checkpoint_time = self.volume.env.now().since(began);
         self.end_pass(from);
         let recycled = self.volume.wal.checkpointed(from);
         or_halt(&self.volume, recycled)?;

@@ -111,10 +111,22 @@ impl<E: Env> SegmentWriter<E> {
 
     fn write_pending(&mut self) -> Result<(), DiskError> {
         let path = self.log.cleaned_path(self.record.base_offset, SegmentFileKind::Log);
-        let position = self.record.size - self.pending_bytes();
-        self.file.write_all_at(&self.pending, position).map_err(DiskError::at("write", &path))?;
-        if !planted(Plant::CleanedNotSynced) {
-            self.file.sync_data().map_err(DiskError::at(SYNC_NEW, &path))?;
+        let mut position = self.record.size - self.pending_bytes();
+        let scheduler = &self.log.volume().wal.scheduler;
+        let now = self.log.env().now();
+        // A sync takes several round trips, so these pieces are larger than those of a read.
+        let piece_bytes = scheduler.piece_bytes(now).map_or(usize::MAX, |bytes| 2 * bytes as usize);
+        let mut rest = &self.pending[..];
+        // The file of an empty segment is synced too.
+        for pieces_left in (1..=(rest.len() / piece_bytes).max(1)).rev() {
+            let piece;
+            (piece, rest) = rest.split_at(rest.len() / pieces_left);
+            self.file.write_all_at(piece, position).map_err(DiskError::at("write", &path))?;
+            position += piece.len() as u64;
+            if !planted(Plant::CleanedNotSynced) {
+                let synced = scheduler.run(now, piece.len() as u64, || self.file.sync_data());
+                synced.map_err(DiskError::at(SYNC_NEW, &path))?;
+            }
         }
         self.pending.clear();
         Ok(())

@@ -13,6 +13,7 @@
 
 mod admission;
 mod assembly;
+mod bandwidth;
 mod epoch;
 mod files;
 mod large;
@@ -23,11 +24,13 @@ mod pace;
 mod positions;
 mod run;
 mod scan;
+mod spare;
 mod staging;
 mod step;
 mod waiters;
 mod workers;
 mod write;
+mod writeback;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -38,6 +41,7 @@ use ottla_format::wal::{checksum, entry, group};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::disk::io_scheduler::IoScheduler;
 use crate::disk::trouble::DiskErrors;
 use crate::error::DiskError;
 use crate::fault::Failed;
@@ -56,6 +60,7 @@ use step::FailedGroup;
 use waiters::Waiters;
 use workers::SegmentWorkers;
 use write::{FileFacts, WriterSignals};
+use writeback::WritebackQueue;
 
 pub(crate) use assembly::end_offset;
 #[cfg(feature = "fuzzing")]
@@ -76,6 +81,7 @@ pub(crate) use ottla_format::wal::found::{FoundGroup, WalFile};
 pub(crate) use run::{DirectAppendResult, RunMark, Staged};
 pub(crate) use scan::{files as scan_files, read, read_payloads};
 pub(crate) use staging::{Author, EntryPayload, RetainedPayload, StagedEntry, Urgency};
+pub(crate) use writeback::WritebackMark;
 
 /// Why an entry was not staged.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,6 +121,8 @@ pub(crate) struct Wal<E: Env> {
     writer: WriterSignals,
     workers: SegmentWorkers,
     pace: Pace,
+    pub(crate) scheduler: IoScheduler,
+    writeback: WritebackQueue<<E::Disk as Disk>::File>,
     /// Wakes the flusher.
     pub(crate) flush_wanted: Notify,
     /// An append wakes the flusher if this many bytes are staged and not yet in segments.
@@ -169,6 +177,8 @@ impl<E: Env> Wal<E> {
             writer: WriterSignals::default(),
             workers: SegmentWorkers::default(),
             pace: Pace::default(),
+            scheduler: IoScheduler::new(),
+            writeback: WritebackQueue::new(options.path.clone()),
             flush_wanted: Notify::new(),
             flush_bytes: options.flush_bytes,
             trouble: DiskErrors::default(),

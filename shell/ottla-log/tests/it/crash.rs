@@ -26,6 +26,7 @@ use crate::world::{batch, config, id, small};
 mod cleaning;
 mod expiry;
 mod export;
+mod flush_policy;
 mod replay;
 
 type Dir = DataDir<SimEnv>;
@@ -213,7 +214,7 @@ fn script(seed: u64, flush: FlushMode, way: DiskWay) -> Script {
         let partition = dir.partition(id("beta", 1, 3).topic_id, 3).unwrap();
         partition.append(marker.clone(), &coordinator).unwrap().lsn
     };
-    at.step("abort", abort);
+    at.step("append an abort marker", abort);
     let partition = at.partition(&a);
     at.step("delete records", |_| partition.delete_records_before(9).unwrap().lsn);
     at.pass(1500);

@@ -153,3 +153,37 @@ fn the_first_large_run_gets_its_log_a_folder() {
         assert_eq!(new.env.disk().try_exists(Path::new(SEGMENT)).unwrap(), has_folder);
     }
 }
+
+/// Goal: a partition that floods is held back only beside another partition's small appends, which are never held back for it.
+#[test]
+fn a_flood_waits_outside_the_log_while_there_are_small_appends() {
+    for (has_small_appends, expected) in [(false, 8), (true, 1)] {
+        let at = written();
+        let import = at.dir.create_partition(&id("import", 2, 0), LogConfig::default()).unwrap();
+        at.sim.block_on(at.dir.wait_durable(at.dir.staged())).unwrap();
+        if has_small_appends {
+            at.append(10);
+        }
+        let options = AppendOptions::client(0, 1000);
+        let large = batch(&[&vec![7; 600_000]], 1000);
+        let is_admitted = || import.append(large.clone(), &options).is_ok();
+        assert_eq!((0..8).take_while(|_| is_admitted()).count(), expected);
+        at.log.append(batch(&[&[7; 16_000]], 1000), &options).unwrap();
+        at.sim.block_on(at.dir.wait_for_space());
+        assert!(is_admitted());
+    }
+}
+
+/// Goal: a flood over many partitions, which is not held back, leaves large batches an equal share.
+#[test]
+fn bulk_appends_may_stage_as_much_as_all_others() {
+    let at = written();
+    at.append(10);
+    let options = AppendOptions::client(0, 1000);
+    for partition in 0..30 {
+        let log = at.dir.create_partition(&id("wide", 2, partition), LogConfig::default()).unwrap();
+        log.append(batch(&[&vec![7; 95_000]], 1000), &options).unwrap();
+    }
+    let large = batch(&[&vec![7; 300_000]], 1000);
+    assert_eq!((0..30).take_while(|_| at.log.append(large.clone(), &options).is_ok()).count(), 10);
+}

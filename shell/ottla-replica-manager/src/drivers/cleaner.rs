@@ -205,7 +205,10 @@ impl<E: Env> Cleaner<E> {
                 continue;
             }
             pauses = 0;
-            cleaning.log().give_way(WorkPiece { began, bytes: step.bytes / PASSES }).await;
+            cleaning
+                .log()
+                .give_way_unless_limited(WorkPiece { began, bytes: step.bytes / PASSES })
+                .await;
             self.pay(step.bytes).await;
         }
         Err(CleaningError::Outdated)

@@ -280,6 +280,10 @@ impl<E: Env> MoveDriver<E> {
         original: &Arc<HostedPartition<E>>,
         CopyInProgress { copy, hold, .. }: &CopyInProgress<E>,
     ) -> bool {
+        // This leaves little for the sync during which appends wait.
+        if !self.sync(copy).await {
+            return false;
+        }
         let before = original.log.freeze();
         if !hold.as_ref().is_some_and(|hold| hold.is_of(&original.log)) {
             original.log.unfreeze(before);
@@ -292,6 +296,10 @@ impl<E: Env> MoveDriver<E> {
                 CopyStep::HasAll | CopyStep::Stuck => break,
                 CopyStep::Waits => self.env.sleep(Duration::from_millis(1)).await,
             }
+        }
+        if !self.sync(copy).await {
+            original.log.unfreeze(before);
+            return false;
         }
         let replaced = self.registry.replace(original, copy);
         let Replaced { partition: moved, lsn } = match replaced {
@@ -337,10 +345,18 @@ impl<E: Env> MoveDriver<E> {
         let mut mark = WalPositions::default();
         mark.raise(moved.log.dir_index(), lsn);
         self.data_dirs.commit().await;
-        if self.data_dirs.wait_durable(&mark).await.is_ok() {
+        if self.data_dirs.wait_durable(&mark).await.is_ok() && self.sync(&moved).await {
             self.delete(original).await;
         }
         true
+    }
+
+    /// Syncs a copy in `flush=none`, and returns whether that succeeded. Otherwise a power cut after the swap would lose records
+    /// that the original had synced long ago.
+    async fn sync(&self, copy: &HostedPartition<E>) -> bool {
+        let mut mark = WalPositions::default();
+        mark.raise_sync_round(copy.log.dir_index(), copy.log.request_sync());
+        self.data_dirs.wait_durable(&mark).await.is_ok()
     }
 
     /// Deletes the original log after the swap. If that fails, the next start deletes it.

@@ -230,11 +230,11 @@ impl<E: Env> Append<E> {
                         if replication.is_awaited {
                             self.awaited.push(append);
                         } else {
-                            self.mark.raise(appended.dir_index, appended.lsn);
+                            self.mark.add(appended);
                             self.early.push(append);
                         }
                     }
-                    Ok((appended, None)) => self.mark.raise(appended.dir_index, appended.lsn),
+                    Ok((appended, None)) => self.mark.add(appended),
                     Err(failed) => measure::log_refusal(node, context, &batch, &failed.error),
                 }
                 let outcome = outcome.map(|(appended, _)| appended);

@@ -33,6 +33,7 @@ pub(super) async fn a_file_reads_back_what_was_written<E: Env>(env: E, root: Pat
     // Either answer is correct.
     let _ = file.is_cached(0, 8);
     file.start_writeback(0, 8).unwrap();
+    file.wait_for_writeback(0, 8).unwrap();
     file.advise(0, 0, Advice::WillNeed);
     file.advise(0, 8, Advice::DontNeed);
     file.sync_data().unwrap();

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use crate::lazy::Lazy;
-use crate::write::wal::RunMark;
+use crate::write::wal::{RunMark, WritebackMark};
 
 /// The last entry of the partition, and its appends that are not durable yet.
 pub(crate) struct WalProgress {
@@ -14,6 +14,7 @@ pub(crate) struct WalProgress {
     pub(crate) applied_lsn: u64,
     /// The last run (set of entries for one WAL group) in which this partition has an entry; see [`crate::write::wal::Author`].
     pub(crate) run_mark: RunMark,
+    pub(crate) writeback_mark: WritebackMark,
     /// The position after the last entry for a direct append, whose records are only in a segment.
     pub(crate) direct_append_lsn: u64,
     /// The position after the last entry that truncated the log, or that skipped more offsets than one segment can span.
@@ -21,8 +22,12 @@ pub(crate) struct WalProgress {
     /// Until a checkpoint covers this position, direct appends are off and the write-ahead log gets all records. Recovery could not
     /// tell new records in the segments from truncated ones, nor find the segment after the skipped offsets.
     pub(crate) truncation_lsn: u64,
-    /// For each append that is not durable yet: the position after it, and the log end offset after it.
-    appends: Lazy<VecDeque<(u64, i64)>>,
+    /// For each append that is not durable yet: the position after it, the log end offset after it, and its size.
+    appends: Lazy<VecDeque<(u64, i64, usize)>>,
+    /// The size of these appends.
+    pub(crate) pending_bytes: usize,
+    /// The time of the last bulk append; see [`crate::write::wal::Wal::is_bulk`].
+    pub(crate) bulk_append_ms: i64,
 }
 
 impl WalProgress {
@@ -30,23 +35,31 @@ impl WalProgress {
         WalProgress {
             applied_lsn: 0,
             run_mark: RunMark::default(),
+            writeback_mark: WritebackMark::default(),
             direct_append_lsn: 0,
             truncation_lsn: 0,
             appends: Lazy::new(),
+            pending_bytes: 0,
+            bulk_append_ms: i64::MIN,
         }
     }
 
     /// Adds an append that ends at position `lsn` and moved the log end offset to `log_end`.
-    pub(crate) fn push(&mut self, lsn: u64, log_end: i64) {
-        self.appends.push_back((lsn, log_end));
+    pub(crate) fn push(&mut self, lsn: u64, log_end: i64, bytes: usize) {
+        self.appends.push_back((lsn, log_end, bytes));
+        self.pending_bytes += bytes;
     }
 
     /// Removes appends up to position `lsn`, which are durable. Returns the log end offset after the last of them, or `None` if
     /// there are none.
     pub(crate) fn take_durable(&mut self, lsn: u64) -> Option<i64> {
         let mut durable_end = None;
-        while self.appends.front().is_some_and(|(position, _)| *position <= lsn) {
-            durable_end = self.appends.pop_front().map(|(_, end)| end);
+        while let Some(&(position, end, bytes)) = self.appends.front()
+            && position <= lsn
+        {
+            self.appends.pop_front();
+            self.pending_bytes -= bytes;
+            durable_end = Some(end);
         }
         durable_end
     }
@@ -54,10 +67,11 @@ impl WalProgress {
     /// Lowers all log ends to at most `offset`.
     pub(super) fn truncate(&mut self, offset: i64) {
         let appends = self.appends.existing().into_iter().flatten();
-        appends.for_each(|(_, end)| *end = (*end).min(offset));
+        appends.for_each(|(_, end, _)| *end = (*end).min(offset));
     }
 
     pub(super) fn clear(&mut self) {
+        self.pending_bytes = 0;
         self.appends.clear();
     }
 

@@ -49,7 +49,11 @@ impl<E: Env> FlushPass<E> {
         is_troubled: bool,
     ) -> Arc<FlushPass<E>> {
         let bytes = volume.wal.next_lsn().saturating_sub(volume.wal.flushed());
-        let schedule = FlushSchedule::new(volume.env.now(), bytes, age, volume.options.flush_bytes);
+        let now = volume.env.now();
+        let schedule = match volume.wal.scheduler.is_limiting(now) {
+            true => FlushSchedule::slow(now, bytes, age, volume.options.flush_bytes),
+            false => FlushSchedule::new(now, bytes, age, volume.options.flush_bytes),
+        };
         Arc::new(FlushPass {
             volume,
             bytes,

@@ -12,6 +12,8 @@ const SPEED_FACTOR: u32 = 3;
 /// Upper limit for the planned duration of a pass. If the appends began only recently, the time since the last pass makes their
 /// rate look too low, and the pass would be too slow.
 const PASS_TIME_MAX: Duration = Duration::from_millis(100);
+/// The same for a disk without room for a burst.
+const SLOW_PASS_TIME_MAX: Duration = Duration::from_secs(1);
 /// A pass of the usual size is written in this many pieces, unless they would be smaller than a page.
 const PIECES: u64 = 32;
 const PIECE_BYTES_MIN: u64 = 4 << 10;
@@ -39,6 +41,12 @@ impl FlushSchedule {
             written: 0,
             in_piece: 0,
         }
+    }
+
+    /// Like [`FlushSchedule::new`], for a disk that other work fills. The pass takes longer, and has smaller pieces.
+    pub(super) fn slow(now: MonoTime, bytes: u64, age: Duration, usual_bytes: u64) -> Self {
+        let time = (age / SPEED_FACTOR).min(SLOW_PASS_TIME_MAX);
+        FlushSchedule { time, ..FlushSchedule::new(now, bytes, age, usual_bytes / 4) }
     }
 
     /// The size limit for the next write. A pass that is late makes larger writes, which are cheaper.

@@ -3,18 +3,22 @@
 //! An entry is *staged* once it is in the buffers of the write-ahead log, which is before it is written. A *WAL group* is one write
 //! to the write-ahead log (WAL).
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_env::Env;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{StageError, Urgency, Wal};
+use super::{StageError, Urgency, Wal, WritebackMark};
 use crate::fault::Failed;
 use crate::options::DataDirOptions;
 
 /// Large appends of clients wait if more WAL groups than this are queued for the disk. That is enough to keep the disk busy, and
 /// few enough that a small append between them becomes durable soon.
 const GROUPS_AHEAD: usize = 16;
+/// See [`Wal::is_bulk`].
+const BULK_BYTES: usize = 192 << 10;
 
 /// Limits of the write-ahead log, and the appends that wait because of them.
 pub(super) struct Admission {
@@ -31,7 +35,9 @@ pub(super) struct Admission {
     client_limit: AtomicU64,
     /// Large appends of clients wait while more staged bytes than this wait for the disk.
     ahead_bytes: u64,
-    /// The number of appends that were refused because of `ahead_bytes`, and have not called [`Wal::wait_for_space`] yet.
+    /// The end position and the size of the clients' bulk appends that may not be durable yet.
+    bulk_appends: Mutex<VecDeque<(u64, u64)>>,
+    /// The number of appends that were held back for the disk, and have not called [`Wal::wait_for_space`] yet.
     yielded: AtomicU64,
     /// Wakes the first append that waits for the disk to catch up. That append then wakes the next one.
     turn: Notify,
@@ -53,6 +59,7 @@ impl Admission {
             entry_bytes_max: usize::try_from(file.max(cap / 4)).unwrap_or(usize::MAX) - 8192,
             client_limit: AtomicU64::new(u64::MAX),
             ahead_bytes: (GROUPS_AHEAD * options.group_bytes) as u64,
+            bulk_appends: Mutex::default(),
             yielded: AtomicU64::new(0),
             turn: Notify::new(),
             space_freed: Notify::new(),
@@ -89,14 +96,23 @@ impl Admission {
 impl<E: Env> Wal<E> {
     /// Checks whether a client's append of `len` bytes may be staged now. Call it before the append is validated:
     /// otherwise each retry would validate the same bytes again.
-    pub(crate) fn admit(&self, len: usize) -> Result<(), StageError> {
+    pub(crate) fn admit(&self, len: usize, is_bulk: bool) -> Result<(), StageError> {
         self.admit_copy()?;
-        if Urgency::Client.yields(len) && self.is_behind() {
-            self.check_open()?;
-            self.admission.yielded.fetch_add(1, Ordering::SeqCst);
-            return Err(StageError::Busy);
+        if Urgency::Client.yields(len) && self.is_behind() || is_bulk && self.is_full_of_bulk() {
+            return self.hold_back();
         }
         Ok(())
+    }
+
+    /// Checks whether the writeback has room for more records of a partition (`flush=none`).
+    pub(crate) fn admit_unsynced(&self, mark: WritebackMark) -> Result<(), StageError> {
+        if self.writeback.holds_back(mark) { self.hold_back() } else { Ok(()) }
+    }
+
+    fn hold_back(&self) -> Result<(), StageError> {
+        self.check_open()?;
+        self.admission.yielded.fetch_add(1, Ordering::SeqCst);
+        Err(StageError::Busy)
     }
 
     /// The part of [`Wal::admit`] that also applies to records fetched from another replica. Unlike large appends of clients, these
@@ -141,6 +157,7 @@ impl<E: Env> Wal<E> {
         let less = |count: u64| count.checked_sub(1);
         let yielded = &self.admission.yielded;
         if yielded.fetch_update(Ordering::SeqCst, Ordering::SeqCst, less).is_ok() {
+            self.wait_for_writeback_room().await;
             return self.wait_turn().await;
         }
         self.busy();
@@ -150,7 +167,7 @@ impl<E: Env> Wal<E> {
     /// Waits until the disk has caught up. Wakes one waiting append at a time, in order: if all retried at once, most
     /// would be refused again.
     async fn wait_turn(&self) {
-        while self.is_behind() && self.check().is_ok() && !self.trouble.lasts() {
+        while self.holds_back() && self.check().is_ok() && !self.trouble.lasts() {
             self.kick();
             self.admission.turn.notified().await;
         }
@@ -158,8 +175,45 @@ impl<E: Env> Wal<E> {
     }
 
     /// Whether so many bytes wait for the disk that large appends of clients must wait.
-    pub(super) fn is_behind(&self) -> bool {
+    fn is_behind(&self) -> bool {
         self.next_lsn().saturating_sub(self.durable()) >= self.admission.ahead_bytes
+    }
+
+    /// Whether an append is a *bulk append*, if its partition then has `pending_bytes` that are not durable.
+    ///
+    /// Only bulk appends are held back for the sake of small ones. So each partition can stage enough for a direct append. With
+    /// less, a load on many partitions would be written twice and lose half of its rate.
+    pub(crate) fn is_bulk(&self, pending_bytes: usize) -> bool {
+        pending_bytes > BULK_BYTES
+    }
+
+    /// Notes a bulk append of a client, which ends at `lsn`.
+    pub(crate) fn note_bulk_append(&self, len: usize, lsn: u64) {
+        self.admission.bulk_appends.lock().push_back((lsn, len as u64));
+        self.scheduler.note_bulk_append(len as u64);
+    }
+
+    /// Whether bulk appends must wait. They may always stage as much as all others together, so that those cannot starve them.
+    fn is_full_of_bulk(&self) -> bool {
+        let durable = self.durable();
+        let mut appends = self.admission.bulk_appends.lock();
+        while appends.front().is_some_and(|(lsn, _)| *lsn <= durable) {
+            appends.pop_front();
+        }
+        let staged = self.next_lsn().saturating_sub(durable);
+        let limit = self.scheduler.append_limit();
+        staged >= limit && appends.iter().map(|(_, len)| len).sum::<u64>() >= limit.max(staged / 2)
+    }
+
+    fn holds_back(&self) -> bool {
+        self.is_full_of_bulk() || self.is_behind()
+    }
+
+    /// Wakes the first append that waits for the disk, if the disk has caught up.
+    pub(super) fn wake_held_back(&self) {
+        if !self.holds_back() {
+            self.admission.wake_next();
+        }
     }
 
     /// Wakes the flusher to make room.

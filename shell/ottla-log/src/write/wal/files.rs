@@ -22,6 +22,8 @@ use crate::options::FlushMode;
 const FIRST_PARTS: u64 = 16;
 /// Each new file is this many times as large as the one before it, up to the full size.
 const GROWTH: u64 = 4;
+/// One file is being written, one is left during a checkpoint, and one is freed by it.
+const RECYCLED_FILES_MIN: u64 = 3;
 /// Name of a file that is prepared for later.
 pub(crate) const SPARE: &str = "spare";
 /// Alignment that `O_DIRECT` writes need.
@@ -90,6 +92,8 @@ pub(crate) struct WalFiles<D: Disk> {
     unsynced: Vec<UnsyncedFile<D::File>>,
     free: Vec<FreeFile>,
     newest: Option<NewestWriter>,
+    /// A write that finds no file makes a short one, because a spare is on its way or the disk is slow.
+    pub(super) prefers_short: bool,
 }
 
 impl<D: Disk> WalFiles<D> {
@@ -113,6 +117,7 @@ impl<D: Disk> WalFiles<D> {
             unsynced: Vec::new(),
             free: Vec::new(),
             newest: None,
+            prefers_short: false,
         }
     }
 
@@ -185,6 +190,15 @@ impl<D: Disk> WalFiles<D> {
     pub(crate) fn wants_spare(&self) -> bool {
         let is_half_full = |current: &CurrentFile<D::File>| current.position > current.bytes / 2;
         self.free.is_empty() && self.current.as_ref().is_some_and(is_half_full)
+    }
+
+    /// Whether less than one file of room is left, although the log is large enough to live on recycled files.
+    pub(crate) fn wants_recycling(&self) -> bool {
+        let free: u64 = self.free.iter().map(|file| file.bytes).sum();
+        let left = self.current.as_ref().map_or(0, |current| current.bytes - current.position);
+        free + left < self.file_bytes
+            && !self.full.is_empty()
+            && self.total_bytes() >= RECYCLED_FILES_MIN * self.file_bytes
     }
 
     /// Path and size of the next file, for [`allocate`].
@@ -289,7 +303,7 @@ impl<D: Disk> WalFiles<D> {
             return Ok(self.free.remove(at).bytes);
         }
         let short = (self.file_bytes / FIRST_PARTS).max(padded).next_multiple_of(ALIGNMENT);
-        let whole = self.next_bytes.max(padded.next_multiple_of(ALIGNMENT));
+        let whole = if self.prefers_short { short } else { self.next_bytes.max(short) };
         let bytes = match allocate(&self.disk, path, whole, self.flush) {
             // On a full disk, try a short file: a deletion must go through this log before it can free space.
             Err(error) if error.passes() && short < whole => {
@@ -326,12 +340,22 @@ pub(crate) fn allocate<D: Disk>(
     bytes: u64,
     flush: FlushMode,
 ) -> Result<(), DiskError> {
+    allocate_with(disk, path, flush, |file| file.allocate(bytes))
+}
+
+/// Like [`allocate`], but `fill` writes the zeroes.
+pub(crate) fn allocate_with<D: Disk>(
+    disk: &D,
+    path: &Path,
+    flush: FlushMode,
+    fill: impl FnOnce(&D::File) -> std::io::Result<()>,
+) -> Result<(), DiskError> {
     // Bypass the page cache. Otherwise the sync would send the whole file to the disk at once, and acknowledgements would have to
     // wait for it.
     let direct = flush == FlushMode::Wal;
     let options = OpenOptions { truncate: true, direct, ..OpenOptions::read_write_create() };
     let file = disk.open(path, &options).map_err(DiskError::at("create", path))?;
-    let made = file.allocate(bytes).and_then(|()| file.sync_all());
+    let made = fill(&file).and_then(|()| file.sync_all());
     made.map_err(|error| {
         drop(file);
         let _gone = disk.remove_file(path);

@@ -4,14 +4,18 @@
 //!
 //! Even with a steady producer, the steps differ in size: the first request after a response often has a step of its own. The
 //! records of such a small step would be written twice. So a partition that has just been large has a lower threshold for a while.
+//! While the disk's bandwidth is scarce, the normal threshold is lower too.
 
 use smallvec::SmallVec;
 
+use super::bandwidth::BandwidthWatch;
 use super::run::{LargePartitions, RunPartition, StagedRun};
 
 /// After a large step, a partition's threshold is divided by this. That lasts until the write-ahead log has grown by this many
 /// times the normal threshold.
 const STREAM_FACTOR: usize = 4;
+/// While bandwidth is scarce, it lasts for this many times the normal threshold, which is several steps of many partitions.
+const SCARCE_STREAM_FACTOR: usize = 64;
 
 /// Remembers the partitions that recently had enough bytes for a direct append.
 #[derive(Debug)]
@@ -19,11 +23,12 @@ pub(super) struct LargeSteps {
     bytes_min: usize,
     /// The log numbers of those partitions, sorted, each with the WAL position up to which its threshold is lowered.
     streams: Vec<(u64, u64)>,
+    pub(super) bandwidth: BandwidthWatch,
 }
 
 impl LargeSteps {
     pub(super) fn new(bytes_min: usize) -> LargeSteps {
-        LargeSteps { bytes_min, streams: Vec::new() }
+        LargeSteps { bytes_min, streams: Vec::new(), bandwidth: BandwidthWatch::default() }
     }
 
     /// Whether a partition with `bytes` in a step that ends at `lsn` gets a direct append.
@@ -33,10 +38,15 @@ impl LargeSteps {
         }
         self.streams.retain(|(_, until)| *until >= lsn);
         let found = self.streams.binary_search_by_key(&number, |(number, _)| *number);
-        if bytes < self.bytes_min {
+        let (bytes_min, factor) = match self.bandwidth.is_scarce() {
+            // Three of a Java producer's full batches are just below 48 KiB.
+            true => (self.bytes_min / 3, SCARCE_STREAM_FACTOR),
+            false => (self.bytes_min, STREAM_FACTOR),
+        };
+        if bytes < bytes_min {
             return found.is_ok();
         }
-        let until = lsn + (STREAM_FACTOR * self.bytes_min) as u64;
+        let until = lsn + (factor * self.bytes_min) as u64;
         match found {
             Ok(at) => self.streams[at].1 = until,
             Err(at) => self.streams.insert(at, (number, until)),
@@ -51,7 +61,17 @@ impl LargeSteps {
 
     /// The lowered threshold. No partition with fewer bytes gets a direct append.
     pub(super) fn least(&self) -> usize {
-        least_bytes(self.bytes_min)
+        least_bytes(self.bytes_min) / if self.bandwidth.is_scarce() { 2 } else { 1 }
+    }
+
+    /// The size of a step from `lsn` on in which the large partitions stay large. 0 unless bandwidth is scarce.
+    pub(super) fn worthwhile_step_bytes(&self, lsn: u64) -> u64 {
+        if !self.bandwidth.is_scarce() {
+            return 0;
+        }
+        let streams = self.streams.iter().filter(|(_, until)| *until >= lsn).count();
+        // On ext4, each sync of a segment writes about 14 KB besides its records.
+        (streams * (self.bytes_min / 4 * 3)) as u64
     }
 }
 

@@ -17,6 +17,8 @@ const MISSING_PARTS: u64 = 16;
 /// A step with a direct append is assumed to take this many times as long as a plain write of the write-ahead log.
 const WRITES_OF_A_STEP: u32 = 3;
 const WAIT_MAX: Duration = Duration::from_millis(2);
+/// The longest wait while the disk's bandwidth is the limit. Without the wait, the disk's queue would cost far more.
+const BANDWIDTH_WAIT_MAX: Duration = Duration::from_millis(16);
 /// Limit for the back-off: the most steps that skip the wait after a wait has timed out.
 const SKIPS_MAX: u32 = 64;
 
@@ -40,14 +42,21 @@ impl Linger {
     pub(super) fn wait(&mut self, staged: u64, write_time: Duration) -> Option<(u64, Duration)> {
         let in_flight = std::mem::take(&mut self.in_flight).min(STEP_BYTES_ENOUGH);
         let wanted = in_flight - in_flight / MISSING_PARTS;
-        if staged >= wanted {
-            return None;
-        }
-        if self.skips_left > 0 {
-            self.skips_left -= 1;
+        if staged >= wanted || self.skips_wait() {
             return None;
         }
         Some((wanted, (write_time * WRITES_OF_A_STEP).min(WAIT_MAX)))
+    }
+
+    /// Like [`Linger::wait`], for a step that needs `wanted` bytes so that its records are written only once.
+    pub(super) fn wait_for_bandwidth(&mut self, wanted: u64) -> Option<(u64, Duration)> {
+        (!self.skips_wait()).then_some((wanted, BANDWIDTH_WAIT_MAX))
+    }
+
+    fn skips_wait(&mut self) -> bool {
+        let skips = self.skips_left > 0;
+        self.skips_left -= u32::from(skips);
+        skips
     }
 
     /// Notes whether the bytes have come in time.

@@ -398,7 +398,7 @@ impl Staging {
     }
 
     /// Closes the open run: pads it, writes its header, and queues it.
-    fn close_run(&mut self, durable_lsn: u64) {
+    pub(super) fn close_run(&mut self, durable_lsn: u64) {
         let Some(open) = self.open.take() else { return };
         let writer = self.current.as_mut().expect("an open run has a buffer");
         let end = writer.published();

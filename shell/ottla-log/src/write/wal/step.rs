@@ -50,7 +50,15 @@ impl<E: Env> Wal<E> {
             let runs = self.staging.lock().take_runs(self.known_durable(), staged_bytes);
             return self.write_runs(files, runs, &stored);
         }
-        let runs = self.staging.lock().take_runs(self.known_durable(), STEP_BYTES_MAX);
+        let is_scarce = self.is_bandwidth_scarce();
+        let runs = {
+            let mut staging = self.staging.lock();
+            if is_scarce {
+                // The last run shares the syncs of the others.
+                staging.close_run(self.known_durable());
+            }
+            staging.take_runs(self.known_durable(), STEP_BYTES_MAX)
+        };
         if runs.is_empty() {
             return WriteOutcome::Done;
         }
@@ -144,7 +152,14 @@ impl<E: Env> Wal<E> {
     ) -> Option<WriteOutcome> {
         let began = self.env.now();
         let written = files.write(group, start_lsn);
-        self.pace.note(self.env.now().since(began).as_nanos(), group.len());
+        let now = self.env.now();
+        let time = now.since(began);
+        self.pace.note(time.as_nanos(), group.len());
+        if self.flush == FlushMode::Wal && written.is_ok() {
+            self.scheduler.note_write(now, time);
+            let latency = self.scheduler.latency();
+            self.large_steps.lock().bandwidth.note_write(now, group.len() as u64, time, latency);
+        }
         self.note_files(files);
         if files.wants_spare() {
             // Wake the flusher, which prepares the next file.
@@ -183,6 +198,11 @@ impl<E: Env> Wal<E> {
             self.note_durable(run.end_lsn);
         }
         WriteOutcome::Done
+    }
+
+    /// Whether the disk is too slow to write the current load twice.
+    pub(crate) fn is_bandwidth_scarce(&self) -> bool {
+        self.large_steps.lock().bandwidth.is_scarce()
     }
 
     /// The partitions whose records may go straight to segments. `bytes` is the size of all entries.

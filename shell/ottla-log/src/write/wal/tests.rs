@@ -85,9 +85,9 @@ fn a_log_without_room_that_has_ended_is_not_busy() {
         let env = SimEnv::clone(&sim.node("n"));
         let wal = Wal::new(env, &DataDirOptions::new("/data"), EPOCH_ID, 0);
         wal.set_free_bytes(0);
-        assert_eq!(wal.admit(100), Err(StageError::Busy));
+        assert_eq!(wal.admit(100, false), Err(StageError::Busy));
         end(&wal);
-        assert!(matches!(wal.admit(100), Err(StageError::Failed(_))));
+        assert!(matches!(wal.admit(100, false), Err(StageError::Failed(_))));
     }
 }
 

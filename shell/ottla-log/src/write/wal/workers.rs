@@ -102,22 +102,23 @@ impl<E: Env> Wal<E> {
         true
     }
 
-    /// Asks a worker to do work of the flusher. The work is dropped if there is no worker, or once the log has ended.
+    /// Asks a worker to do background work. Returns false if there is no worker. The work is dropped then, or once the log has ended.
     pub(crate) fn flush_on_worker(
         self: &Arc<Self>,
         work: Pin<Box<dyn Future<Output = ()> + Send>>,
-    ) {
+    ) -> bool {
         let mut state = self.workers.state.lock();
         if state.is_stopped {
-            return;
+            return false;
         }
         let idle = self.take_worker(&mut state);
         if state.tasks.is_empty() {
-            return;
+            return false;
         }
         state.jobs.push_back(SegmentJob::Flush(work));
         drop(state);
         idle.inspect(|worker| worker.notify_one());
+        true
     }
 
     /// Writes the segments of these partitions in parallel, and syncs them in `flush=wal`. The step has `bytes` in all. Returns the

@@ -17,13 +17,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use ottla_env::{BucketCounts, Disk, Env};
+use ottla_env::{BucketCounts, Env, MonoTime};
 use ottla_plant::{Plant, planted};
 use parking_lot::MutexGuard;
 use tokio::sync::Notify;
 
 use super::Wal;
-use super::files::{WalFiles, allocate};
+use super::files::WalFiles;
 use super::waiters::WaiterKey;
 use crate::disk::trouble::DiskTask;
 use crate::error::DiskError;
@@ -54,7 +54,10 @@ pub(super) struct WriterSignals {
 #[derive(Default)]
 pub(super) struct FileFacts {
     pub(super) total_bytes: AtomicU64,
-    wants_spare: AtomicBool,
+    pub(super) wants_spare: AtomicBool,
+    pub(super) wants_recycling: AtomicBool,
+    /// How long the preparation of the last spare file took.
+    pub(super) zeroing_ms: AtomicU64,
 }
 
 impl<E: Env> Wal<E> {
@@ -73,8 +76,7 @@ impl<E: Env> Wal<E> {
             self.linger().await;
             let began = self.env.now();
             self.env.disk_pause().await;
-            let outcome = self.write_step(&mut self.files.lock());
-            self.pace.note_step(self.env.now().since(began));
+            let outcome = self.timed_step(&mut self.files.lock(), began);
             if let WriteOutcome::Later(wait) = outcome {
                 if closing {
                     // The flusher has already retried for as long as a shutdown may take, so give up. The next start replays the
@@ -90,16 +92,35 @@ impl<E: Env> Wal<E> {
         }
     }
 
+    /// Writes a step that `began` at this time, and learns from its duration.
+    fn timed_step(
+        self: &Arc<Self>,
+        files: &mut WalFiles<E::Disk>,
+        began: MonoTime,
+    ) -> WriteOutcome {
+        let before = self.durable();
+        let outcome = self.write_step(files);
+        let now = self.env.now();
+        let durable = self.durable();
+        self.pace.note_step(now.since(began));
+        self.scheduler.note_step(now, durable - before, now.since(began));
+        self.large_steps.lock().bandwidth.note_position(now, durable);
+        outcome
+    }
+
     /// Waits a moment for more large appends, if they can probably share one write and sync with those that are already staged.
     async fn linger(&self) {
         let durable = self.durable();
         let staged = self.next_lsn().saturating_sub(durable);
-        if staged <= SMALL_STEP_BYTES_MAX {
-            return;
-        }
-        let Some((bytes, time)) = self.linger.lock().wait(staged, self.pace.average()) else {
-            return;
+        let worthwhile = self.large_steps.lock().worthwhile_step_bytes(durable);
+        let wait = if staged < worthwhile {
+            self.linger.lock().wait_for_bandwidth(worthwhile)
+        } else if staged > SMALL_STEP_BYTES_MAX {
+            self.linger.lock().wait(staged, self.pace.average())
+        } else {
+            None
         };
+        let Some((bytes, time)) = wait else { return };
         self.writer.awaited_lsn.store(durable + bytes, Ordering::SeqCst);
         let mut over = pin!(self.env.nap(time));
         while self.next_lsn() < durable + bytes {
@@ -110,7 +131,9 @@ impl<E: Env> Wal<E> {
             }
         }
         self.writer.awaited_lsn.store(0, Ordering::SeqCst);
-        self.linger.lock().note_wait(self.next_lsn() >= durable + bytes);
+        // A third of a worthwhile step is still written only once.
+        let enough = if staged < worthwhile { (bytes / 3).max(staged + 1) } else { bytes };
+        self.linger.lock().note_wait(self.next_lsn() >= durable + enough);
     }
 
     /// Starts the write of all staged entries. On a quick disk the caller writes them, otherwise the writer's thread.
@@ -133,8 +156,7 @@ impl<E: Env> Wal<E> {
         self.env.disk_pause().await;
         if let Some(mut files) = self.files.try_lock() {
             // `write_step` handles its errors itself.
-            let _outcome = self.write_step(&mut files);
-            self.pace.note_step(self.env.now().since(began));
+            let _outcome = self.timed_step(&mut files, began);
         }
     }
 
@@ -165,9 +187,7 @@ impl<E: Env> Wal<E> {
     pub(super) fn note_durable(&self, lsn: u64) {
         self.positions.durable.store(lsn, Ordering::SeqCst);
         self.waiters.wake_to(lsn);
-        if !self.is_behind() {
-            self.admission.wake_next();
-        }
+        self.wake_held_back();
     }
 
     /// Clears the stalled state after a write has succeeded.
@@ -258,26 +278,7 @@ impl<E: Env> Wal<E> {
         self.admission.set_used_bytes(files.used_bytes());
         self.file_facts.total_bytes.store(files.total_bytes(), Ordering::Relaxed);
         self.file_facts.wants_spare.store(files.wants_spare(), Ordering::Release);
-    }
-
-    /// Whether [`Wal::prepare`] has work.
-    pub(crate) fn wants_spare(&self) -> bool {
-        self.file_facts.wants_spare.load(Ordering::Acquire)
-    }
-
-    /// Makes the next file ahead of time, so that no append waits while its zeroes are written. Ignores a full disk:
-    /// the write that needs the file will report it.
-    pub(crate) fn prepare(&self) {
-        let spare = self.with_files(|files| files.wants_spare().then(|| files.spare()));
-        let Some((path, bytes)) = spare else { return };
-        let disk = self.env.disk();
-        match allocate(disk, &path, bytes, self.flush) {
-            Ok(()) => self.with_files(|files| files.add_spare(path, bytes)),
-            Err(error) => {
-                tracing::debug!(%error, "cannot prepare the next write-ahead file; the write that needs it retries");
-                let _gone = disk.remove_file(&path);
-            }
-        }
+        self.file_facts.wants_recycling.store(files.wants_recycling(), Ordering::Release);
     }
 
     /// Waits until all entries below `lsn` are durable (`flush=wal`) or written (`flush=none`). It does not start the write: call

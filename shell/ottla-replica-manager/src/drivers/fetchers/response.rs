@@ -70,6 +70,7 @@ pub(super) async fn apply<E: Env>(
             let place = due.partition.log.dir_index();
             if let Some(position) = applied.lsn {
                 mark.raise(place, position);
+                mark.raise_sync_round(place, due.partition.log.awaited_sync_round());
                 appended.push(due);
             }
             if !gaps.is_empty() && matches!(found, PartitionFetchResponse::Records { .. }) {

@@ -204,7 +204,7 @@ async fn read_cold<E: Env>(
         && read.bytes > 0
         && read.next_offset < upper
     {
-        partition.log.give_way(WorkPiece { began, bytes: read.bytes as u64 }).await;
+        partition.log.give_way_unless_limited(WorkPiece { began, bytes: read.bytes as u64 }).await;
     }
     Ok(read)
 }

@@ -122,3 +122,28 @@ fn the_marker_is_removed_with_the_last_file() {
     files.write(&[1; PAGE], SHORT).unwrap();
     assert_eq!(noted(&disk), [SHORT]);
 }
+
+#[test]
+fn a_write_waits_only_for_a_short_file_while_a_spare_is_prepared() {
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk);
+    files.prefers_short = true;
+    (0..=SHORT / PAGE as u64).for_each(|page| files.write(&[1; PAGE], page * 4000).unwrap());
+    assert_eq!(sizes(&disk), [SHORT, SHORT]);
+}
+
+#[test]
+fn early_checkpoints_end_the_growth_and_come_once_in_two_files() {
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk);
+    let mut checkpoints = 0;
+    for page in 0..FILE / PAGE as u64 * 12 {
+        files.write(&[1; PAGE], page * 4000).unwrap();
+        if files.wants_recycling() {
+            checkpoints += 1;
+            files.recycle((page + 1) * 4000).unwrap();
+        }
+    }
+    assert_eq!(files.total_bytes(), 3 * FILE + 4 * SHORT);
+    assert!((4..=8).contains(&checkpoints), "{checkpoints} checkpoints");
+}

@@ -1,0 +1,118 @@
+//! Decides whether the disk's bandwidth is too scarce to write records twice (ADR 15). It does no I/O.
+//!
+//! Slow writes of the write-ahead log begin the scarcity. Quick writes must not end it, because writing once makes them quick, and
+//! the two ways would alternate. It ends when the load has fallen to a rate that the disk is known to bear twice.
+
+use std::time::Duration;
+
+use ottla_env::MonoTime;
+
+/// What the WAL writer has learned about its disk. Rates are bytes of entries in a second.
+#[derive(Debug, Default)]
+pub(super) struct BandwidthWatch {
+    is_scarce: bool,
+    /// The number of the last large writes that were all slow, their bytes and their total time.
+    slow_writes: u32,
+    slow_bytes: u64,
+    slow_time: Duration,
+    /// The rate up to which the disk can write each byte twice.
+    bearable_rate: u64,
+    /// The time and the position at which the current interval began.
+    interval_start: Option<(MonoTime, u64)>,
+    /// The bytes that the write-ahead log itself has got in this interval.
+    logged_bytes: u64,
+    /// The intervals in a row whose load was bearable.
+    calm_intervals: u32,
+    /// When the last scarcity ended while the load went on.
+    relieved_at: Option<MonoTime>,
+}
+
+impl BandwidthWatch {
+    pub(super) fn is_scarce(&self) -> bool {
+        self.is_scarce
+    }
+
+    /// Notes a write of the write-ahead log. `latency` is the time of a small write to the idle disk.
+    pub(super) fn note_write(
+        &mut self,
+        now: MonoTime,
+        bytes: u64,
+        time: Duration,
+        latency: Duration,
+    ) {
+        self.logged_bytes += bytes;
+        if self.is_scarce {
+            return;
+        }
+        if time < SLOW_LATENCIES * latency || rate(bytes, time) > SLOW_RATE_MAX {
+            self.forget_slow_writes();
+        } else if bytes >= LARGE_WRITE_BYTES {
+            self.slow_writes += 1;
+            self.slow_bytes += bytes;
+            self.slow_time += time;
+        }
+        if self.slow_writes < SLOW_WRITES_MIN || self.slow_time < SLOW_TIME_MIN {
+            return;
+        }
+        if self.relieved_at.is_some_and(|relieved| now.since(relieved) < RELAPSE_TIME) {
+            self.bearable_rate /= 2;
+        }
+        // If the log had the disk for itself, half of its rate is left once the segments are written too.
+        self.bearable_rate = self.bearable_rate.max(rate(self.slow_bytes, self.slow_time) * 2 / 5);
+        self.is_scarce = true;
+        self.calm_intervals = 0;
+        self.forget_slow_writes();
+    }
+
+    /// Notes the durable position after a step.
+    pub(super) fn note_position(&mut self, now: MonoTime, lsn: u64) {
+        let (began, start_lsn) = *self.interval_start.get_or_insert((now, lsn));
+        let time = now.since(began);
+        if time < INTERVAL {
+            return;
+        }
+        self.interval_start = Some((now, lsn));
+        let logged_rate = rate(std::mem::take(&mut self.logged_bytes), time);
+        let load = rate(lsn - start_lsn, time);
+        if !self.is_scarce {
+            // With the margin, a steady load returns to two writes after a mere stall of the disk.
+            self.bearable_rate = self.bearable_rate.max(logged_rate + logged_rate / 16);
+        } else if load > self.bearable_rate {
+            self.calm_intervals = 0;
+        } else {
+            self.calm_intervals += 1;
+            if self.calm_intervals >= CALM_INTERVALS {
+                self.is_scarce = false;
+                self.relieved_at = (load > self.bearable_rate / 2).then_some(now);
+            }
+        }
+    }
+
+    fn forget_slow_writes(&mut self) {
+        self.slow_writes = 0;
+        self.slow_bytes = 0;
+        self.slow_time = Duration::ZERO;
+    }
+}
+
+fn rate(bytes: u64, time: Duration) -> u64 {
+    bytes.saturating_mul(1_000_000) / u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1)
+}
+
+/// A smaller write is slow because of other work, which writing once would not relieve.
+const LARGE_WRITE_BYTES: u64 = 256 << 10;
+/// A write is slow if it takes this many times the disk's latency, and stays below [`SLOW_RATE_MAX`].
+const SLOW_LATENCIES: u32 = 2;
+/// On a quicker disk, the sync of a segment costs more than a second write of 48 KiB.
+const SLOW_RATE_MAX: u64 = 200_000_000;
+const SLOW_WRITES_MIN: u32 = 4;
+/// This is longer than the burst of a flush on a disk that just bears its load.
+const SLOW_TIME_MIN: Duration = Duration::from_millis(120);
+/// Rates are measured over this time, which is much longer than the bursts of the flusher.
+const INTERVAL: Duration = Duration::from_secs(2);
+const CALM_INTERVALS: u32 = 2;
+/// A scarcity that returns within this time shows that the bearable rate was too high.
+const RELAPSE_TIME: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,189 @@
+//! Starts the writeback of segments on a worker (`flush=none`).
+//!
+//! Early writeback keeps the syncs of a checkpoint short. But the call that starts it sleeps while the disk's queue is full. In a
+//! step of the WAL writer that would delay all appends, although none of them needs the disk.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ottla_env::{Env, File, MonoTime};
+use parking_lot::Mutex;
+
+use super::Wal;
+use crate::error::{DiskError, SYNC};
+use crate::read::open_file::{OpenFile, OpenOf};
+
+/// The ranges whose writeback has not been started.
+pub(super) struct WritebackQueue<F> {
+    state: Mutex<WritebackState<F>>,
+    /// The bytes of all ranges that were ever queued, and of those that have left the queue.
+    queued: AtomicU64,
+    started: AtomicU64,
+    directory: PathBuf,
+}
+
+struct WritebackState<F> {
+    ranges: VecDeque<(Weak<OpenFile<F>>, Range<u64>)>,
+    has_worker: bool,
+    congested_until: MonoTime,
+}
+
+impl<F> WritebackQueue<F> {
+    pub(super) fn new(directory: PathBuf) -> WritebackQueue<F> {
+        let congested_until = MonoTime::default();
+        let state = WritebackState { ranges: VecDeque::new(), has_worker: false, congested_until };
+        WritebackQueue {
+            state: Mutex::new(state),
+            queued: AtomicU64::new(0),
+            started: AtomicU64::new(0),
+            directory,
+        }
+    }
+
+    fn backlog(&self) -> u64 {
+        let started = self.started.load(Ordering::SeqCst);
+        self.queued.load(Ordering::SeqCst) - started
+    }
+
+    /// Whether a partition must wait. Otherwise a flood would fill the page cache, and the next checkpoint would take minutes.
+    ///
+    /// Any partition has a range in the queue now and then, so it floods only if it has two. A flood over very many partitions
+    /// has no such partition, and so there is a second limit for all.
+    pub(super) fn holds_back(&self, mark: WritebackMark) -> bool {
+        let floods = mark.second_last > self.started.load(Ordering::SeqCst);
+        self.backlog() >= if floods { BACKLOG_BYTES } else { BACKLOG_BYTES_MAX }
+    }
+}
+
+/// Where the last two ranges of a partition end among all queued bytes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct WritebackMark {
+    last: u64,
+    second_last: u64,
+}
+
+impl<E: Env> Wal<E> {
+    /// Asks for the writeback of a range. This is only a hint, so it is dropped if there is no room or no worker.
+    pub(crate) fn queue_writeback(
+        self: &Arc<Self>,
+        file: &OpenOf<E>,
+        range: Range<u64>,
+        mark: &mut WritebackMark,
+    ) {
+        let mut state = self.writeback.state.lock();
+        if state.ranges.len() >= RANGES_MAX {
+            return;
+        }
+        let bytes = range.end - range.start;
+        let last = self.writeback.queued.fetch_add(bytes, Ordering::SeqCst) + bytes;
+        *mark = WritebackMark { last, second_last: mark.last };
+        state.ranges.push_back((Arc::downgrade(file), range));
+        if std::mem::replace(&mut state.has_worker, true) {
+            return;
+        }
+        drop(state);
+        let wal = Arc::clone(self);
+        if !self.flush_on_worker(Box::pin(async move { wal.start_writebacks() })) {
+            while self.next_writeback().is_some() {}
+        }
+    }
+
+    /// Waits until the queue has room, but not for ranges that others add meanwhile.
+    pub(super) async fn wait_for_writeback_room(&self) {
+        let queue = &self.writeback;
+        let queued = queue.queued.load(Ordering::SeqCst);
+        loop {
+            let progress = self.admission.space_freed.notified();
+            let has_room =
+                queue.backlog() < BACKLOG_BYTES || queue.started.load(Ordering::SeqCst) >= queued;
+            if has_room || self.check_open().is_err() {
+                return;
+            }
+            progress.await;
+        }
+    }
+
+    /// Whether the disk's queue has recently been full.
+    pub(crate) fn is_writeback_congested(&self) -> bool {
+        self.env.now() < self.writeback.state.lock().congested_until
+    }
+
+    /// Makes a call that starts writeback, and notes whether it had to sleep.
+    pub(crate) fn timing_writeback<T>(&self, call: impl FnOnce() -> T) -> T {
+        let began = self.env.now();
+        let result = call();
+        let now = self.env.now();
+        if now.since(began) >= SLOW_CALL {
+            self.writeback.state.lock().congested_until = now + CONGESTION_MEMORY;
+        }
+        result
+    }
+
+    /// Beside small appends, only a few ranges are in flight. If the disk's queue were full, the sync of a checkpoint would sleep
+    /// while it has locked the last page of a segment, and the next append to that segment would wait for the page.
+    fn start_writebacks(&self) {
+        let mut in_flight = VecDeque::new();
+        while let Some((file, range)) = self.next_writeback() {
+            let (Some(file), false) = (file, self.has_ended()) else { continue };
+            let start = || file.start_writeback(range.start, range.end - range.start);
+            // The sync before the checkpoint reports an error of the start.
+            if self.timing_writeback(start).is_ok()
+                && self.scheduler.has_small_appends(self.env.now())
+            {
+                in_flight.push_back((file, range));
+            }
+            // The last ranges are awaited too, because the next run of this loop does not know them.
+            while (in_flight.len() >= IN_FLIGHT_MAX || self.writeback.backlog() == 0)
+                && let Some((file, range)) = in_flight.pop_front()
+            {
+                self.wait_for_writeback(&file, range);
+            }
+        }
+    }
+
+    /// The kernel reports lost bytes only once. So the directory goes offline before any sync of the file can succeed.
+    fn wait_for_writeback(&self, file: &OpenOf<E>, range: Range<u64>) {
+        let _turn = file.sync_turn.lock();
+        if let Err(error) = file.wait_for_writeback(range.start, range.end - range.start) {
+            self.fail(&DiskError::at(SYNC, &self.writeback.directory)(error));
+        }
+    }
+
+    /// Takes the oldest range. Its file is `None` if it was closed meanwhile.
+    fn next_writeback(&self) -> Option<(Option<OpenOf<E>>, Range<u64>)> {
+        let mut state = self.writeback.state.lock();
+        state.has_worker = !state.ranges.is_empty();
+        let (file, range) = state.ranges.pop_front()?;
+        self.writeback.started.fetch_add(range.end - range.start, Ordering::SeqCst);
+        drop(state);
+        self.admission.space_freed.notify_waiters();
+        Some((file.upgrade(), range))
+    }
+}
+
+const BACKLOG_BYTES: u64 = 16 << 20;
+const BACKLOG_BYTES_MAX: u64 = 48 << 20;
+const RANGES_MAX: usize = 256;
+const IN_FLIGHT_MAX: usize = 4;
+/// A call that takes this long has waited for the disk, and not only for a processor.
+const SLOW_CALL: Duration = Duration::from_millis(20);
+const CONGESTION_MEMORY: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backlog_holds_back_the_partitions_that_cause_it_and_a_far_larger_one_all() {
+        let queue = WritebackQueue::<()>::new(PathBuf::new());
+        let marks = [0, 1 << 20].map(|second_last| WritebackMark { last: 2 << 20, second_last });
+        for (mib, expected) in [(2, [false, false]), (16, [false, true]), (48, [true, true])] {
+            queue.queued.store(mib << 20, Ordering::SeqCst);
+            assert_eq!(marks.map(|mark| queue.holds_back(mark)), expected, "{mib} MiB");
+        }
+    }
+}
