@@ -1,7 +1,8 @@
 """Compares a node's processor time for produce and fetch with that of a release. `cargo xtask paired` starts it.
 
-Two runs of one binary can differ by a factor of two, mostly by what their page cache has. So each run gets a new node with its data
-in memory, the sides alternate, and each ratio has its confidence interval. docs/benchmarks/overload.md has the figures.
+Two runs of one binary can differ by a factor of two, by what their page cache has and by the machine's neighbours. So each pair gets
+two new nodes with their data in memory, which take turns in short slices of each load, and each ratio has its confidence interval.
+docs/benchmarks/overload.md has the figures.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "harness/python"))
@@ -28,10 +29,12 @@ from sides import binary, release
 from harness import LIMIT_SECONDS, Node
 
 RECORDS = 100_000
+PRODUCE_SLICES = 2
 RECORD_BYTES = 1000
 PARTITIONS = 6
 REPLAYS = 3
 AWAITED_SENDS = 3000
+AWAITED_SLICES = 20
 RATIO_MAX = 1.05
 # From this many pairs on, two standard errors are about the 95 % interval.
 PAIRS_MIN = 20
@@ -52,12 +55,12 @@ def main() -> None:
     sides = [(flags.binary, own), (flags.release.binary, released)]
     with tempfile.NamedTemporaryFile("w") as lines:
         values = random.Random(1)
-        lines.writelines(values.randbytes(RECORD_BYTES // 2).hex() + "\n" for _ in range(RECORDS))
+        lines.writelines(values.randbytes(RECORD_BYTES // 2).hex() + "\n" for _ in range(RECORDS // PRODUCE_SLICES))
         lines.flush()
         for _ in range(flags.pairs):
             sides.reverse()
-            for program, runs in sides:
-                runs.append(measure(program, lines.name))
+            for (_, runs), seconds in zip(sides, measure([program for program, _ in sides], lines.name), strict=True):
+                runs.append(seconds)
     report(own, released)
 
 
@@ -76,38 +79,52 @@ def report(own: list[dict[str, float]], released: list[dict[str, float]]) -> Non
         sys.exit(f"FAILED: the ratio may be above {RATIO_MAX} for: {'; '.join(unproven)}. More --pairs narrow the intervals.")
 
 
-def measure(program: str, lines: str) -> dict[str, float]:
-    """The processor seconds of a new node, by load."""
-    seconds = {}
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder, Node(folder, {"num.partitions": PARTITIONS}, binary=program) as node:
+def measure(programs: list[str], lines: str) -> list[dict[str, float]]:
+    """The processor seconds of a new node of each program, by load."""
+    seconds: list[dict[str, float]] = [{} for _ in programs]
+    with contextlib.ExitStack() as stack:
+        folders = [stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm")) for _ in programs]
+        nodes = [
+            stack.enter_context(Node(folder, {"num.partitions": PARTITIONS}, binary=program))
+            for folder, program in zip(folders, programs, strict=True)
+        ]
 
-        @contextlib.contextmanager
-        def timed(load: str) -> Iterator[None]:
-            # This is how Linux names the processor clock of a process; Python lacks clock_getcpuclockid.
-            clock = ~node.pid << 3 | 2
-            began = time.clock_gettime(clock)
-            yield
-            seconds[load] = time.clock_gettime(clock) - began
+        def timed(load: str, slices: int, work: Callable[[Node], None]) -> None:
+            began = [processor_seconds(node) for node in nodes]
+            for number in range(slices):
+                for node in nodes[:: -1 if number % 2 else 1]:
+                    work(node)
+            for node, before, own in zip(nodes, began, seconds, strict=True):
+                own[load] = processor_seconds(node) - before
 
-        node.start()
+        for node in nodes:
+            node.start()
         # The first records also pay for the node's buffers and the files of its write-ahead log.
-        kcat(node, f"-P -t warm-up -X batch.size=16384 -l {lines}")
-        with timed("produce, batches of 16 kB"):
-            kcat(node, f"-P -t small -X batch.size=16384 -l {lines}")
-        with timed("produce, batches of 1 MB"):
-            kcat(node, f"-P -t large -l {lines}")
+        for node in nodes * PRODUCE_SLICES:
+            kcat(node, f"-P -t warm-up -X batch.size=16384 -l {lines}")
+        timed("produce, batches of 16 kB", PRODUCE_SLICES, lambda node: kcat(node, f"-P -t small -X batch.size=16384 -l {lines}"))
+        timed("produce, batches of 1 MB", PRODUCE_SLICES, lambda node: kcat(node, f"-P -t large -l {lines}"))
         # After a restart both sides have the same records in memory: none.
-        node.stop()
-        node.start()
-        with timed("fetch"):
-            for topic in ["small", "large"] * REPLAYS:
-                kcat(node, f"-C -t {topic} -c {RECORDS} -q -f %o -X queued.min.messages={2 * RECORDS} -X queued.max.messages.kbytes=1000000")
-        producer = Producer({"bootstrap.servers": node.address, "linger.ms": 0, "log_level": 0})
+        for node in nodes:
+            node.stop()
+            node.start()
+        timed("fetch", REPLAYS, replay)
+        producers = {node: Producer({"bootstrap.servers": node.address, "linger.ms": 0, "log_level": 0}) for node in nodes}
         # The first sends after a start make the node prepare a file of its write-ahead log.
-        send_awaited(producer, AWAITED_SENDS // 2)
-        with timed("awaited sends"):
-            send_awaited(producer, AWAITED_SENDS)
+        for producer in producers.values():
+            send_awaited(producer, AWAITED_SENDS // 2)
+        timed("awaited sends", AWAITED_SLICES, lambda node: send_awaited(producers[node], AWAITED_SENDS // AWAITED_SLICES))
     return seconds
+
+
+def processor_seconds(node: Node) -> float:
+    # This is how Linux names the processor clock of a process; Python lacks clock_getcpuclockid.
+    return time.clock_gettime(~node.pid << 3 | 2)
+
+
+def replay(node: Node) -> None:
+    for topic in ["small", "large"]:
+        kcat(node, f"-C -t {topic} -c {RECORDS} -q -f %o -X queued.min.messages={2 * RECORDS} -X queued.max.messages.kbytes=1000000")
 
 
 def kcat(node: Node, words: str) -> None:

@@ -28,6 +28,8 @@ struct SchedulerState {
     background: InFlightWindow,
     /// The time of a write to the idle disk. `None` before the first write.
     latency: Option<Duration>,
+    /// A write has been quicker than [`LOCAL_LATENCY`].
+    is_local: bool,
     /// The limits apply until then.
     small_appends_until: MonoTime,
     /// Background I/O counts as running until then.
@@ -48,6 +50,7 @@ impl IoScheduler {
                 appends: InFlightWindow::new(APPEND_WINDOW_MAX),
                 background: InFlightWindow::new(BACKGROUND_WINDOW_MAX),
                 latency: None,
+                is_local: false,
                 small_appends_until: MonoTime::default(),
                 background_until: MonoTime::default(),
                 background_bytes: 0,
@@ -81,6 +84,10 @@ impl IoScheduler {
         let drift = if now < state.background_until { Duration::ZERO } else { known / DRIFT_PARTS };
         let latency = time.min(known + drift);
         state.latency = Some(latency);
+        if latency < LOCAL_LATENCY && !std::mem::replace(&mut state.is_local, true) {
+            state.appends.open();
+            state.background.open();
+        }
         let bytes = std::mem::take(&mut state.background_bytes);
         if bytes > 0 && now < state.small_appends_until {
             state.background.adjust(bytes, time, latency + QUEUE_TARGET.max(2 * latency));
@@ -172,6 +179,9 @@ impl Drop for PieceGuard<'_> {
     }
 }
 
+/// The limits begin low, because a cloud volume hides its rate at first. A disk that answers this quickly is local, and begins
+/// without limits.
+const LOCAL_LATENCY: Duration = Duration::from_micros(300);
 const APPEND_WINDOW_MAX: u64 = 16 << 20;
 const BACKGROUND_WINDOW_MAX: u64 = 8 << 20;
 /// The pieces in flight. With two, the disk works on one while the answer to the other is on its way.

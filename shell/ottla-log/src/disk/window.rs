@@ -17,6 +17,11 @@ impl InFlightWindow {
         InFlightWindow { bytes: FIRST_BYTES.min(bytes_max), bytes_max }
     }
 
+    /// Ends the limit, until appends wait too long.
+    pub(crate) fn open(&mut self) {
+        self.bytes = self.bytes_max;
+    }
+
     /// `None` if the disk is so quick that it needs no limit.
     pub(crate) fn limit(&self) -> Option<u64> {
         // Without this margin, one slow write would turn the limit on.

@@ -58,3 +58,13 @@ fn the_limit_of_bulk_appends_follows_the_time_of_their_steps() {
         assert_eq!(scheduler.append_limit(), expected);
     }
 }
+
+#[test]
+fn a_local_disk_has_no_limits_until_writes_are_slow() {
+    let scheduler = with_small_appends();
+    scheduler.note_write(START, MS / 10);
+    scheduler.note_step(START, 4096, MS / 10);
+    assert_eq!((scheduler.piece_bytes(START), scheduler.append_limit()), (None, u64::MAX));
+    read_beside_writes_of(&scheduler, 20 * MS);
+    assert_eq!(scheduler.piece_bytes(START), Some(128 << 10));
+}
