@@ -199,7 +199,7 @@ ROWS = {
     "processor": Row(processor, Promises(keeps_rate=True)),
     "quota": Row(quota, Promises(keeps_rate=True), is_in_short=False),
     # A leader with a slow disk may transfer its leaderships (ADR 57).
-    "disk": Row(disk, Promises(keeps_rate=True, keeps_leaders=False, waits_like_kafka=False), is_in_short=False),
+    "disk": Row(disk, Promises(keeps_rate=True, keeps_leaders=False), is_in_short=False),
     "link": Row(link, Promises(keeps_rate=True), is_in_short=False),
     "waiting-requests": Row(waiting_requests, Promises()),
     # An unoptimized node needs half a minute to take the records.

@@ -321,6 +321,10 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.wait_durable(lsn).await
     }
 
+    pub(crate) fn has_held_back(&self) -> bool {
+        self.inner.volume.wal.has_held_back()
+    }
+
     /// Waits for a round of the syncs of `flush.messages`; see [`crate::Appended::sync_round`].
     ///
     /// # Errors

@@ -91,6 +91,9 @@ pub struct DataDirOptions {
     /// and the write-ahead log only gets a reference. With `flush=none` all records do, unless this is `usize::MAX`. `None` uses
     /// the disk's default.
     pub direct_append_bytes_min: Option<usize>,
+    /// For simulated disks, whose writes take no time: the bandwidth counts as scarce in every other stretch of this many bytes of
+    /// the write-ahead log (ADR 15).
+    pub scarcity_period_bytes: Option<u64>,
     /// Size of one staging buffer.
     pub buffer_bytes: usize,
     /// Memory limit for all staging buffers, and for the request buffers that large appends keep alive. Recent records are also
@@ -143,6 +146,7 @@ impl DataDirOptions {
             reserve_bytes: 32 << 20,
             group_bytes: 1 << 20,
             direct_append_bytes_min: None,
+            scarcity_period_bytes: None,
             buffer_bytes: 4 << 20,
             buffer_budget_bytes: 48 << 20,
             flush_bytes: 32 << 20,

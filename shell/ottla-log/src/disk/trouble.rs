@@ -24,6 +24,10 @@ pub(crate) enum DiskTask {
     Segments = 1,
     /// Appends of clients, because the remaining space is reserved for the node's own work.
     Clients = 2,
+    /// The syncs for `flush.messages`.
+    CountedSyncs = 3,
+    /// The syncs for `flush.ms`.
+    TimedSyncs = 4,
 }
 
 /// The current problem of a data directory, if it has one.
@@ -40,7 +44,7 @@ pub(crate) struct DiskErrors {
 struct DiskErrorState {
     since: Option<MonoTime>,
     /// The number of consecutive failed attempts of each [`DiskTask`].
-    tries: [u32; 3],
+    tries: [u32; 5],
     is_logged: bool,
 }
 
@@ -70,7 +74,7 @@ impl DiskErrors {
     pub(crate) fn end(&self, task: DiskTask) {
         let mut state = self.state.lock();
         state.tries[task as usize] = 0;
-        if state.tries != [0; 3] {
+        if state.tries.iter().any(|tries| *tries > 0) {
             return;
         }
         let was_logged = std::mem::take(&mut *state).is_logged;

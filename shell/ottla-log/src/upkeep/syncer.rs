@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ottla_env::Env;
 use tokio::sync::oneshot;
 
+use crate::disk::trouble::DiskTask;
 use crate::error::DiskError;
 use crate::fault::Failed;
 use crate::partition::PartitionLog;
@@ -35,7 +35,7 @@ impl<E: Env> LogSyncer<E> {
                 continue;
             };
             let logs = self.logs(numbers);
-            if self.make_stable(&logs).await.is_err() {
+            if self.make_stable(&logs, DiskTask::CountedSyncs).await.is_err() {
                 break;
             }
             logs.iter().for_each(|log| log.end_sync_round(round));
@@ -58,7 +58,7 @@ impl<E: Env> LogSyncer<E> {
                 Some(_) => {
                     let logs = self.logs(requests.take_due(now));
                     logs.iter().for_each(|log| log.begin_timed_sync());
-                    if self.make_stable(&logs).await.is_err() {
+                    if self.make_stable(&logs, DiskTask::TimedSyncs).await.is_err() {
                         return;
                     }
                 }
@@ -74,7 +74,11 @@ impl<E: Env> LogSyncer<E> {
     ///
     /// The segments are not enough. The write-ahead log has the entry that tells recovery to read them, and the records of a log
     /// that is new, internal or recently truncated.
-    async fn make_stable(&self, logs: &[Arc<PartitionLog<E>>]) -> Result<(), Failed> {
+    async fn make_stable(
+        &self,
+        logs: &[Arc<PartitionLog<E>>],
+        task: DiskTask,
+    ) -> Result<(), Failed> {
         let Volume { env, wal, sync_requests, .. } = &*self.volume;
         let staged = wal.next_lsn();
         wal.kick_if_behind();
@@ -83,11 +87,16 @@ impl<E: Env> LogSyncer<E> {
             env.disk_pause().await;
             wal.check()?;
             match self.sync_segments(logs).await.and_then(|()| wal.sync()) {
-                // The sync of a write-ahead log that has gone offline does nothing.
-                Ok(()) if wal.stable() >= staged => return wal.check(),
+                Ok(()) => {
+                    wal.trouble.end(task);
+                    // The sync of a write-ahead log that has gone offline does nothing.
+                    return if wal.stable() >= staged { wal.check() } else { Err(wal.failure()) };
+                }
                 Err(error) if !error.passes() => wal.fail(&error),
-                _ if sync_requests.is_stopped() => return Err(Failed("it is being closed".into())),
-                _ => env.sleep(RETRY_PAUSE).await,
+                Err(_) if sync_requests.is_stopped() => {
+                    return Err(Failed("it is being closed".into()));
+                }
+                Err(error) => env.sleep(wal.note_error(task, &error)).await,
             }
         }
     }
@@ -115,5 +124,3 @@ impl<E: Env> LogSyncer<E> {
 
 /// With this many for each loop, workers remain for the flusher.
 const THREADS_MAX: usize = 12;
-/// The pause after a transient error, such as a lack of file descriptors.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -164,7 +164,10 @@ impl<E: Env> Wal<E> {
             assembler: Mutex::new(Assembler::new(epoch_id, limits.boundary)),
             direct_append_bytes_min,
             retained_buffer_bytes_max: options.buffer_budget_bytes / 4,
-            large_steps: Mutex::new(LargeSteps::new(direct_append_bytes_min)),
+            large_steps: Mutex::new(LargeSteps::new(
+                direct_append_bytes_min,
+                options.scarcity_period_bytes,
+            )),
             failed_group: Mutex::default(),
             linger: Mutex::default(),
             files: Mutex::new(files),

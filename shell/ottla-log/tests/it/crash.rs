@@ -104,6 +104,7 @@ impl Scenario {
             flush_bytes,
             checkpoint_bytes,
             direct_append_bytes_min: Some(way.direct_append_bytes_min),
+            scarcity_period_bytes: way.scarcity_period_bytes,
             ..small(path)
         };
         let script = Script { recording, steps: Vec::new(), options };
@@ -390,14 +391,19 @@ fn sweep(script: &Script, plans: impl Fn(u64) -> LossPlan + Sync, seeds: u64) ->
 #[derive(Clone, Copy)]
 struct DiskWay {
     direct_append_bytes_min: usize,
+    scarcity_period_bytes: Option<u64>,
 }
 
 /// The write-ahead log holds all records.
-const IN_LOG: DiskWay = DiskWay { direct_append_bytes_min: usize::MAX };
+const IN_LOG: DiskWay =
+    DiskWay { direct_append_bytes_min: usize::MAX, scarcity_period_bytes: None };
 /// All records go straight to segments.
-const IN_SEGMENTS: DiskWay = DiskWay { direct_append_bytes_min: 1 };
+const IN_SEGMENTS: DiskWay = DiskWay { direct_append_bytes_min: 1, ..IN_LOG };
 /// Large writes go straight to segments, and small ones through the write-ahead log.
-const MIXED: DiskWay = DiskWay { direct_append_bytes_min: 600 };
+const MIXED: DiskWay = DiskWay { direct_append_bytes_min: 600, ..IN_LOG };
+/// The disk's bandwidth is scarce every few writes, which lowers the threshold to that of [`MIXED`].
+const CHANGING: DiskWay =
+    DiskWay { direct_append_bytes_min: 1800, scarcity_period_bytes: Some(3000) };
 
 fn cut_power_everywhere(script: &Script) {
     let started = std::time::Instant::now();
@@ -423,6 +429,14 @@ fn a_power_cut_at_any_moment_keeps_records_that_only_segments_have() {
 #[test]
 fn a_power_cut_at_any_moment_keeps_records_in_both_places() {
     cut_power_everywhere(&script(15, FlushMode::Wal, MIXED));
+}
+
+#[test]
+fn a_power_cut_at_any_moment_keeps_records_while_the_way_of_writing_changes() {
+    let changing = script(17, FlushMode::Wal, CHANGING);
+    let steady = script(17, FlushMode::Wal, DiskWay { scarcity_period_bytes: None, ..CHANGING });
+    assert!(changing.recording.len() > steady.recording.len(), "more segments are synced");
+    cut_power_everywhere(&changing);
 }
 
 /// Number of random sets of lost writes for each crash point. The long CI run sets 75, which gives more than 100,000 recoveries.

@@ -41,6 +41,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const STUCK_PAUSE_MS: i64 = 60_000;
 /// Limit for the copy steps while appends to the replica are blocked. If they are not enough, the swap is tried again later.
 const SWAP_STEPS: usize = 128;
+/// Limit for the sync of the copy while appends are blocked, so that a new disk that hangs does not stop the partition.
+const SWAP_SYNC_MAX: Duration = Duration::from_secs(5);
 
 /// Bytes to copy in a step: what the throttle allows in a fraction of a second, within these limits. Appends to the new
 /// directory wait for a whole step.
@@ -297,7 +299,7 @@ impl<E: Env> MoveDriver<E> {
                 CopyStep::Waits => self.env.sleep(Duration::from_millis(1)).await,
             }
         }
-        if !self.sync(copy).await {
+        if self.env.timeout(SWAP_SYNC_MAX, self.sync(copy)).await != Ok(true) {
             original.log.unfreeze(before);
             return false;
         }

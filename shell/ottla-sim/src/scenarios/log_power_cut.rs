@@ -96,7 +96,7 @@ pub fn run(seed: u64, flush: Flush) -> ScenarioReport {
 const DIRECT_APPEND_BYTES_MIN: [usize; 3] = [1, 2_000, usize::MAX];
 
 fn options(flush: Flush, random: &mut Random) -> DataDirOptions {
-    DataDirOptions {
+    let options = DataDirOptions {
         flush: if flush == Flush::Wal { FlushMode::Wal } else { FlushMode::None },
         wal_file_bytes: random.between(1 << 14, 1 << 16),
         wal_cap_bytes: 1 << 18,
@@ -111,7 +111,9 @@ fn options(flush: Flush, random: &mut Random) -> DataDirOptions {
             DIRECT_APPEND_BYTES_MIN[random.index(DIRECT_APPEND_BYTES_MIN.len())],
         ),
         ..DataDirOptions::new(Path::new("/data"))
-    }
+    };
+    let has_scarcity = flush == Flush::Wal && options.flush_bytes.is_multiple_of(2);
+    DataDirOptions { scarcity_period_bytes: has_scarcity.then_some(options.flush_bytes), ..options }
 }
 
 fn config(random: &mut Random) -> LogConfig {

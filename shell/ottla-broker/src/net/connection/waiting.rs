@@ -1,5 +1,7 @@
 //! The waits of a connection: for the client, for committed records, for deadlines, and for the node's shutdown.
 
+use std::sync::Arc;
+
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 use tokio::sync::Notify;
@@ -148,15 +150,22 @@ impl<E: Env> ClientConnection<E> {
         self.acknowledge()?;
         // The log is full because the disk has not taken the earlier records.
         let _full = self.socket.meter.begin_disk_wait();
-        let ClientConnection { node, socket, limits, phase, .. } = self;
-        let moved = tokio::select! {
-            biased;
-            () = node.data_dirs.wait_for_space() => return Ok(()),
-            moved = socket.exchange(false, limits.frame_bytes), if !socket.outgoing.is_empty() => moved,
-            () = reached(phase, NodePhase::Closing) => return Err(ConnectionEnd::Stopping),
-        };
-        self.note(moved?);
-        Ok(())
+        let node = Arc::clone(&self.node);
+        // A new wait would lose the connection's place among those that are held back.
+        let mut space = Box::pin(node.data_dirs.wait_for_space());
+        loop {
+            let ClientConnection { socket, limits, phase, unacknowledged, replicated, .. } = self;
+            let oldest = unacknowledged.front();
+            tokio::select! {
+                biased;
+                () = &mut space => return Ok(()),
+                () = progress_of(&node, oldest, replicated), if oldest.is_some() => {}
+                moved = socket.exchange(false, limits.frame_bytes),
+                    if !socket.outgoing.is_empty() => self.note(moved?),
+                () = reached(phase, NodePhase::Closing) => return Err(ConnectionEnd::Stopping),
+            }
+            self.acknowledge()?;
+        }
     }
 
     /// Whether the next request may begin. No timer of the connection runs while a request waits, so records that are still unsent

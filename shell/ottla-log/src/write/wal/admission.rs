@@ -146,6 +146,11 @@ impl<E: Env> Wal<E> {
         self.admission.client_limit.store(limit, Ordering::Relaxed);
     }
 
+    /// Whether an append was held back for the disk, and has not begun to wait yet.
+    pub(crate) fn has_held_back(&self) -> bool {
+        self.admission.yielded.load(Ordering::SeqCst) > 0
+    }
+
     /// Waits until an append that was refused as busy may be retried.
     pub(crate) async fn wait_for_space(&self) {
         let notified = self.admission.space_freed.notified();

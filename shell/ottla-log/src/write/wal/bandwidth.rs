@@ -25,9 +25,15 @@ pub(super) struct BandwidthWatch {
     calm_intervals: u32,
     /// When the last scarcity ended while the load went on.
     relieved_at: Option<MonoTime>,
+    /// See [`crate::DataDirOptions::scarcity_period_bytes`].
+    period_bytes: Option<u64>,
 }
 
 impl BandwidthWatch {
+    pub(super) fn new(period_bytes: Option<u64>) -> BandwidthWatch {
+        BandwidthWatch { period_bytes, ..BandwidthWatch::default() }
+    }
+
     pub(super) fn is_scarce(&self) -> bool {
         self.is_scarce
     }
@@ -66,6 +72,10 @@ impl BandwidthWatch {
 
     /// Notes the durable position after a step.
     pub(super) fn note_position(&mut self, now: MonoTime, lsn: u64) {
+        if let Some(period_bytes) = self.period_bytes {
+            self.is_scarce = lsn / period_bytes % 2 == 1;
+            return;
+        }
         let (began, start_lsn) = *self.interval_start.get_or_insert((now, lsn));
         let time = now.since(began);
         if time < INTERVAL {

@@ -27,8 +27,12 @@ pub(super) struct LargeSteps {
 }
 
 impl LargeSteps {
-    pub(super) fn new(bytes_min: usize) -> LargeSteps {
-        LargeSteps { bytes_min, streams: Vec::new(), bandwidth: BandwidthWatch::default() }
+    pub(super) fn new(bytes_min: usize, scarcity_period_bytes: Option<u64>) -> LargeSteps {
+        LargeSteps {
+            bytes_min,
+            streams: Vec::new(),
+            bandwidth: BandwidthWatch::new(scarcity_period_bytes),
+        }
     }
 
     /// Whether a partition with `bytes` in a step that ends at `lsn` gets a direct append.
@@ -103,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_stream_keeps_its_smaller_steps_for_a_while() {
-        let mut steps = LargeSteps::new(128);
+        let mut steps = LargeSteps::new(128, None);
         let mut lsn = 0;
         // Each row: (partition, bytes), then whether it gets a direct append.
         let table = [

@@ -97,7 +97,7 @@ impl<E: Env> Wal<E> {
     }
 
     /// Why the log has ended.
-    pub(super) fn failure(&self) -> Failed {
+    pub(crate) fn failure(&self) -> Failed {
         let why = if self.env.is_node_failed() { "the node has failed" } else { "it was closed" };
         self.lifecycle.failed.get().cloned().unwrap_or_else(|| Failed(why.into()))
     }
