@@ -69,6 +69,12 @@ def producers(name: str, count: int, flow: Flow, client: Mapping[str, Any]) -> I
     yield writers
 
 
+def yielding(flood: Flood) -> Iterator[list[Writer]]:
+    """Runs a flood with only the processor time that nobody else wants. An idempotent librdkafka spins while it awaits answers."""
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    yield from flood()
+
+
 def waiting_fetches(port: int, requests: list[bytes]) -> Iterator[list[Writer]]:
     """Each request has a connection. So many instances of librdkafka would need ten thousand threads."""
     connections = connect(port, len(requests))

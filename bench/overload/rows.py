@@ -74,7 +74,7 @@ def disk(bed: Testbed) -> None:
     with contextlib.ExitStack() as limits:
         for node in () if volumes else bed.node_ids:
             limits.enter_context(bottlenecks.write_limit(cluster.nodes[node].pid, bed.disk(node), DISK_BYTES_PER_SECOND))
-        bulk_load(bed, acks="all")
+        bulk_load(bed, acks="all", is_yielding=True)
 
 
 def link(bed: Testbed) -> None:
@@ -86,7 +86,7 @@ def link(bed: Testbed) -> None:
         bulk_load(bed, acks="all", under_way=5, socket_bytes=16_384)
 
 
-def bulk_load(bed: Testbed, acks: str, under_way: int = BULK_UNDER_WAY, socket_bytes: int = 131_072) -> None:
+def bulk_load(bed: Testbed, acks: str, under_way: int = BULK_UNDER_WAY, socket_bytes: int = 131_072, is_yielding: bool = False) -> None:
     """First a few producers await each record, which uses the resource without a growing queue. Then many send all that they can."""
     flow = Flow(FLOOD_TOPIC, bed.flood_partitions, BULK_RECORD_BYTES, 1e9, under_way, acks, batch_bytes=1_000_000, is_text=True)
     # The kernel delivers what a socket holds even after its producer has ended, so large buffers would prolong the flood.
@@ -108,7 +108,8 @@ def bulk_load(bed: Testbed, acks: str, under_way: int = BULK_UNDER_WAY, socket_b
             bed.flood(partial(floods.producers, "beyond", BULK_PRODUCERS, awaited, client))
             return
         rate_before = rate_below("before")
-        bed.outcome.rate_beyond = rate(*bed.flood(partial(floods.producers, "beyond", BULK_PRODUCERS, flow, client)))
+        flood = partial(floods.producers, "beyond", BULK_PRODUCERS, flow, client)
+        bed.outcome.rate_beyond = rate(*bed.flood(partial(floods.yielding, flood) if is_yielding else flood))
     # A new node still prepares the files of its write-ahead log, so the first rate alone may be far below the limit.
     bed.outcome.rate_below = max(rate_before, rate_below("after"))
 

@@ -4,6 +4,7 @@
 pub(crate) mod small_file;
 pub(crate) mod second_copy;
 pub(crate) mod unsynced;
+pub(crate) mod flood_window;
 pub(crate) mod freeing;
 pub(crate) mod trouble;
 pub(crate) mod pacer;

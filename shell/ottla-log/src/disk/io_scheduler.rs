@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_env::MonoTime;
 use parking_lot::{Condvar, Mutex};
 
+use super::flood_window::FloodWindow;
 use super::window::InFlightWindow;
 
 /// The limits of one data directory.
@@ -19,12 +20,16 @@ pub(crate) struct IoScheduler {
     has_small_append: AtomicBool,
     /// The bytes of bulk appends that were admitted since the last step.
     bulk_bytes: AtomicU64,
+    /// The number of appends that wait for the disk to catch up.
+    held_back: AtomicU64,
+    /// One of them has ended its wait since the last step.
+    has_waited: AtomicBool,
     /// The limit for staged bytes, as of the last step.
     append_limit: AtomicU64,
 }
 
 struct SchedulerState {
-    appends: InFlightWindow,
+    appends: FloodWindow,
     background: InFlightWindow,
     /// The time of a write to the idle disk. `None` before the first write.
     latency: Option<Duration>,
@@ -36,6 +41,8 @@ struct SchedulerState {
     background_until: MonoTime,
     /// The background I/O since the last write of the write-ahead log.
     background_bytes: u64,
+    /// The bytes of the steps since the last one with bulk appends.
+    unreported_bytes: u64,
     /// The moving average of the size of a step.
     step_bytes: u64,
     /// Pieces of background I/O begin in the order of their arrival.
@@ -47,13 +54,14 @@ impl IoScheduler {
     pub(crate) fn new() -> IoScheduler {
         IoScheduler {
             state: Mutex::new(SchedulerState {
-                appends: InFlightWindow::new(APPEND_WINDOW_MAX),
+                appends: FloodWindow::new(APPEND_WINDOW_MAX),
                 background: InFlightWindow::new(BACKGROUND_WINDOW_MAX),
                 latency: None,
                 is_local: false,
                 small_appends_until: MonoTime::default(),
                 background_until: MonoTime::default(),
                 background_bytes: 0,
+                unreported_bytes: 0,
                 step_bytes: 0,
                 pieces_arrived: 0,
                 pieces_done: 0,
@@ -61,6 +69,8 @@ impl IoScheduler {
             piece_done: Condvar::new(),
             has_small_append: AtomicBool::new(false),
             bulk_bytes: AtomicU64::new(0),
+            held_back: AtomicU64::new(0),
+            has_waited: AtomicBool::new(false),
             append_limit: AtomicU64::new(u64::MAX),
         }
     }
@@ -76,6 +86,16 @@ impl IoScheduler {
         self.bulk_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
+    /// Counts an append as held back until the guard is dropped.
+    pub(crate) fn hold_back(&self) -> HeldBackGuard<'_> {
+        self.held_back.fetch_add(1, Ordering::Relaxed);
+        HeldBackGuard(self)
+    }
+
+    pub(crate) fn is_holding_back(&self) -> bool {
+        self.held_back.load(Ordering::Relaxed) > 0
+    }
+
     /// Notes the duration of a synced write of the write-ahead log, which shows how long the disk's queue is.
     pub(crate) fn note_write(&self, now: MonoTime, time: Duration) {
         let mut state = self.state.lock();
@@ -85,7 +105,7 @@ impl IoScheduler {
         let latency = time.min(known + drift);
         state.latency = Some(latency);
         if latency < LOCAL_LATENCY && !std::mem::replace(&mut state.is_local, true) {
-            state.appends.open();
+            state.appends.window.open();
             state.background.open();
         }
         let bytes = std::mem::take(&mut state.background_bytes);
@@ -103,14 +123,19 @@ impl IoScheduler {
         state.step_bytes = (7 * state.step_bytes + bytes) / 8;
         let is_shared = now < state.small_appends_until;
         let bulk_bytes = self.bulk_bytes.load(Ordering::Relaxed).min(bytes);
+        state.unreported_bytes += bytes;
         if bulk_bytes > 0 {
+            let is_held_back =
+                self.has_waited.swap(false, Ordering::Relaxed) || self.is_holding_back();
+            let bytes = std::mem::take(&mut state.unreported_bytes);
+            state.appends.note_progress(now, bytes, is_held_back);
             self.bulk_bytes.fetch_sub(bulk_bytes, Ordering::Relaxed);
             if is_shared {
                 let target = STEP_TARGET.max(state.latency.unwrap_or_default() * STEP_LATENCIES);
-                state.appends.adjust(bulk_bytes, time, target);
+                state.appends.adjust_to_step(bytes, time, target);
             }
         }
-        let limit = if is_shared { state.appends.limit() } else { None };
+        let limit = if is_shared { state.appends.window.limit() } else { None };
         self.append_limit.store(limit.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
@@ -169,6 +194,16 @@ impl SchedulerState {
     }
 }
 
+/// See [`IoScheduler::hold_back`].
+pub(crate) struct HeldBackGuard<'a>(&'a IoScheduler);
+
+impl Drop for HeldBackGuard<'_> {
+    fn drop(&mut self) {
+        self.0.has_waited.store(true, Ordering::Relaxed);
+        self.0.held_back.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// Lets the next piece begin.
 struct PieceGuard<'a>(&'a IoScheduler);
 
@@ -194,9 +229,9 @@ const LEAD_FACTOR: u64 = 4;
 /// Background I/O may delay a write by this time, or by twice the disk's latency.
 const QUEUE_TARGET: Duration = Duration::from_millis(2);
 /// A step with bulk appends may take this long, or [`STEP_LATENCIES`] times the disk's latency.
-const STEP_TARGET: Duration = Duration::from_millis(8);
+const STEP_TARGET: Duration = Duration::from_millis(6);
 /// The syncs of a step take about five round trips. In a much shorter step than this, the disk would mostly be idle.
-const STEP_LATENCIES: u32 = 8;
+const STEP_LATENCIES: u32 = 6;
 /// With each slower write, the estimate of the latency rises by itself divided by this.
 const DRIFT_PARTS: u32 = 256;
 /// Small appends and background I/O count as running for this long after the last one.

@@ -22,6 +22,10 @@ impl InFlightWindow {
         self.bytes = self.bytes_max;
     }
 
+    pub(crate) fn widen(&mut self, factor: f64) {
+        self.bytes = ((self.bytes as f64 * factor) as u64).min(self.bytes_max);
+    }
+
     /// `None` if the disk is so quick that it needs no limit.
     pub(crate) fn limit(&self) -> Option<u64> {
         // Without this margin, one slow write would turn the limit on.

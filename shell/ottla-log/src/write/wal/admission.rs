@@ -173,6 +173,7 @@ impl<E: Env> Wal<E> {
     /// would be refused again.
     async fn wait_turn(&self) {
         while self.holds_back() && self.check().is_ok() && !self.trouble.lasts() {
+            let _waiting = self.scheduler.hold_back();
             self.kick();
             self.admission.turn.notified().await;
         }
@@ -206,7 +207,9 @@ impl<E: Env> Wal<E> {
             appends.pop_front();
         }
         let staged = self.next_lsn().saturating_sub(durable);
-        let limit = self.scheduler.append_limit();
+        // The next append is probably as large as the last one, and must fit too.
+        let Some((_, next_len)) = appends.back() else { return false };
+        let limit = self.scheduler.append_limit().saturating_sub(*next_len);
         staged >= limit && appends.iter().map(|(_, len)| len).sum::<u64>() >= limit.max(staged / 2)
     }
 

@@ -72,7 +72,10 @@ impl<E: Env> Wal<E> {
         match self.append_directly(&large, bytes) {
             Ok(stored) => {
                 if self.flush == FlushMode::Wal && !stored.is_empty() {
-                    self.linger.lock().note_step(self.next_lsn() - self.durable());
+                    // Small appends must not linger for the flood that was held back for their sake.
+                    if !self.scheduler.is_holding_back() {
+                        self.linger.lock().note_step(self.next_lsn() - self.durable());
+                    }
                     if self.next_lsn() > staged {
                         self.pace.note_wait(self.env.now().since(began));
                     }

@@ -14,6 +14,7 @@ use ottla_env::{Env, File, MonoTime};
 use parking_lot::Mutex;
 
 use super::Wal;
+use crate::disk::flood_window::FloodWindow;
 use crate::error::{DiskError, SYNC};
 use crate::read::open_file::{OpenFile, OpenOf};
 
@@ -23,6 +24,9 @@ pub(super) struct WritebackQueue<F> {
     /// The bytes of all ranges that were ever queued, and of those that have left the queue.
     queued: AtomicU64,
     started: AtomicU64,
+    /// Partitions that flood wait while the queue has this many bytes.
+    backlog_limit: AtomicU64,
+    in_flight: Mutex<FloodWindow>,
     directory: PathBuf,
 }
 
@@ -36,10 +40,14 @@ impl<F> WritebackQueue<F> {
     pub(super) fn new(directory: PathBuf) -> WritebackQueue<F> {
         let congested_until = MonoTime::default();
         let state = WritebackState { ranges: VecDeque::new(), has_worker: false, congested_until };
+        let mut in_flight = FloodWindow::new(2 * BACKLOG_BYTES);
+        in_flight.window.open();
         WritebackQueue {
             state: Mutex::new(state),
             queued: AtomicU64::new(0),
             started: AtomicU64::new(0),
+            backlog_limit: AtomicU64::new(BACKLOG_BYTES),
+            in_flight: Mutex::new(in_flight),
             directory,
         }
     }
@@ -49,13 +57,17 @@ impl<F> WritebackQueue<F> {
         self.queued.load(Ordering::SeqCst) - started
     }
 
+    fn is_full(&self) -> bool {
+        self.backlog() >= self.backlog_limit.load(Ordering::Relaxed)
+    }
+
     /// Whether a partition must wait. Otherwise a flood would fill the page cache, and the next checkpoint would take minutes.
     ///
     /// Any partition has a range in the queue now and then, so it floods only if it has two. A flood over very many partitions
     /// has no such partition, and so there is a second limit for all.
     pub(super) fn holds_back(&self, mark: WritebackMark) -> bool {
         let floods = mark.second_last > self.started.load(Ordering::SeqCst);
-        self.backlog() >= if floods { BACKLOG_BYTES } else { BACKLOG_BYTES_MAX }
+        floods && self.is_full() || self.backlog() >= BACKLOG_BYTES_MAX
     }
 }
 
@@ -98,8 +110,7 @@ impl<E: Env> Wal<E> {
         let queued = queue.queued.load(Ordering::SeqCst);
         loop {
             let progress = self.admission.space_freed.notified();
-            let has_room =
-                queue.backlog() < BACKLOG_BYTES || queue.started.load(Ordering::SeqCst) >= queued;
+            let has_room = !queue.is_full() || queue.started.load(Ordering::SeqCst) >= queued;
             if has_room || self.check_open().is_err() {
                 return;
             }
@@ -123,26 +134,63 @@ impl<E: Env> Wal<E> {
         result
     }
 
-    /// Beside small appends, only a few ranges are in flight. If the disk's queue were full, the sync of a checkpoint would sleep
-    /// while it has locked the last page of a segment, and the next append to that segment would wait for the page.
+    /// Beside small appends, only few bytes are in flight. An append changes its file's inode, and ext4 makes it wait while a
+    /// commit of the journal has that inode in the disk's queue. The backlog is short then too, because the sync of a checkpoint
+    /// puts it into that queue at once.
     fn start_writebacks(&self) {
+        let queue = &self.writeback;
         let mut in_flight = VecDeque::new();
-        while let Some((file, range)) = self.next_writeback() {
+        while let Some((file, mut range)) = self.next_writeback() {
             let (Some(file), false) = (file, self.has_ended()) else { continue };
-            let start = || file.start_writeback(range.start, range.end - range.start);
-            // The sync before the checkpoint reports an error of the start.
-            if self.timing_writeback(start).is_ok()
-                && self.scheduler.has_small_appends(self.env.now())
-            {
-                in_flight.push_back((file, range));
+            let is_shared = self.scheduler.has_small_appends(self.env.now());
+            let limit = if is_shared { queue.in_flight.lock().window.limit() } else { None };
+            let limit = limit.unwrap_or(BACKLOG_BYTES);
+            queue
+                .backlog_limit
+                .store((4 * limit).clamp(BACKLOG_BYTES_MIN, BACKLOG_BYTES), Ordering::Relaxed);
+            while !range.is_empty() {
+                let len =
+                    (limit / 2).next_multiple_of(PIECE_BYTES_MIN).min(range.end - range.start);
+                let piece = range.start..range.start + len;
+                range.start += len;
+                let began = self.env.now();
+                // The sync before the checkpoint reports an error of the start.
+                if self.timing_writeback(|| file.start_writeback(piece.start, len)).is_ok()
+                    && is_shared
+                {
+                    in_flight.push_back(StartedPiece {
+                        file: Arc::clone(&file),
+                        range: piece,
+                        began,
+                    });
+                }
+                self.wait_for_pieces(&mut in_flight, limit);
             }
-            // The last ranges are awaited too, because the next run of this loop does not know them.
-            while (in_flight.len() >= IN_FLIGHT_MAX || self.writeback.backlog() == 0)
-                && let Some((file, range)) = in_flight.pop_front()
+            // The last pieces are awaited too, because the next run of this loop does not know them.
+            while queue.backlog() == 0
+                && let Some(piece) = in_flight.pop_front()
             {
-                self.wait_for_writeback(&file, range);
+                self.wait_for_piece(piece);
             }
         }
+    }
+
+    /// Waits until fewer than `limit` bytes are in flight.
+    fn wait_for_pieces(&self, in_flight: &mut VecDeque<StartedPiece<E>>, limit: u64) {
+        while in_flight.iter().map(StartedPiece::len).sum::<u64>() >= limit
+            && let Some(piece) = in_flight.pop_front()
+        {
+            self.wait_for_piece(piece);
+        }
+    }
+
+    fn wait_for_piece(&self, piece: StartedPiece<E>) {
+        let bytes = piece.len();
+        self.wait_for_writeback(&piece.file, piece.range);
+        let now = self.env.now();
+        let mut window = self.writeback.in_flight.lock();
+        window.adjust(bytes, now.since(piece.began), PIECE_TARGET);
+        window.note_progress(now, bytes, self.writeback.backlog() > 0);
     }
 
     /// The kernel reports lost bytes only once. So the directory goes offline before any sync of the file can succeed.
@@ -165,10 +213,26 @@ impl<E: Env> Wal<E> {
     }
 }
 
+/// A part of a range whose writeback was started.
+struct StartedPiece<E: Env> {
+    file: OpenOf<E>,
+    range: Range<u64>,
+    began: MonoTime,
+}
+
+impl<E: Env> StartedPiece<E> {
+    fn len(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+}
+
+const BACKLOG_BYTES_MIN: u64 = 4 << 20;
 const BACKLOG_BYTES: u64 = 16 << 20;
 const BACKLOG_BYTES_MAX: u64 = 48 << 20;
 const RANGES_MAX: usize = 256;
-const IN_FLIGHT_MAX: usize = 4;
+const PIECE_BYTES_MIN: u64 = 256 << 10;
+/// A piece may spend this long in the disk.
+const PIECE_TARGET: Duration = Duration::from_millis(6);
 /// A call that takes this long has waited for the disk, and not only for a processor.
 const SLOW_CALL: Duration = Duration::from_millis(20);
 const CONGESTION_MEMORY: Duration = Duration::from_secs(5);

@@ -1,0 +1,131 @@
+//! The limit for the bytes that floods have in flight. It keeps small appends quick, unless that would leave the disk idle
+//! (ADR 70). It does no I/O.
+//!
+//! Writes are also slow for reasons that a shorter queue does not fix, such as busy processors. A limit that went by time alone
+//! would then fall to its minimum, and a flood would get a third of the disk. So the target time is multiplied by a *slack*, which
+//! grows while a flood that is held back stays well below the disk's rate.
+
+use std::time::Duration;
+
+use ottla_env::MonoTime;
+
+use super::window::InFlightWindow;
+
+/// Rates are bytes in a second.
+#[derive(Debug)]
+pub(crate) struct FloodWindow {
+    pub(crate) window: InFlightWindow,
+    slack: f64,
+    /// The highest lasting rate, or the rate with the largest slack.
+    disk_rate: f64,
+    last_rates: [f64; 2],
+    interval: RateInterval,
+}
+
+#[derive(Debug, Default)]
+struct RateInterval {
+    began: MonoTime,
+    bytes: u64,
+    /// The time in which a flood has waited for the limit.
+    held_back: Duration,
+    noted_at: MonoTime,
+}
+
+impl FloodWindow {
+    pub(crate) fn new(bytes_max: u64) -> FloodWindow {
+        FloodWindow {
+            window: InFlightWindow::new(bytes_max),
+            slack: 1.0,
+            disk_rate: FIRST_DISK_RATE,
+            last_rates: [0.0; 2],
+            interval: RateInterval::default(),
+        }
+    }
+
+    /// See [`InFlightWindow::adjust`].
+    pub(crate) fn adjust(&mut self, bulk_bytes: u64, waited: Duration, target: Duration) {
+        self.window.adjust(bulk_bytes, waited, target.mul_f64(self.slack));
+    }
+
+    /// Adjusts the window to a step that has written `bytes` at once. It grows no further than what such steps write within the
+    /// target, because each attempt with one more large batch would double the wait of some small appends.
+    pub(crate) fn adjust_to_step(&mut self, bytes: u64, time: Duration, target: Duration) {
+        let within_target = bytes as f64 * self.slack * target.div_duration_f64(time);
+        let may_grow = self.window.limit().is_none_or(|limit| (limit as f64) < within_target);
+        self.adjust(if may_grow { bytes } else { 0 }, time, target);
+    }
+
+    /// Notes that the disk has taken `bytes` of any partition. `is_held_back` says that a flood has more.
+    pub(crate) fn note_progress(&mut self, now: MonoTime, bytes: u64, is_held_back: bool) {
+        let interval = &mut self.interval;
+        interval.bytes += bytes;
+        let since_last = now.since(std::mem::replace(&mut interval.noted_at, now));
+        if is_held_back && since_last < INTERVAL {
+            interval.held_back += since_last;
+        }
+        let time = now.since(interval.began);
+        if time < INTERVAL {
+            return;
+        }
+        let rate = interval.bytes as f64 / time.as_secs_f64();
+        let is_limited = interval.held_back >= time / 4 * 3;
+        *interval = RateInterval { began: now, noted_at: now, ..RateInterval::default() };
+        let [last, second_last] = self.last_rates;
+        self.last_rates = [rate, last];
+        // An allowance for bursts can raise the rates of two intervals, and a checkpoint can lower that of one.
+        self.disk_rate = self.disk_rate.max(rate.min(last).min(second_last));
+        let rate = rate.max(last);
+        if !is_limited || rate >= RATE_SHARE * self.disk_rate {
+            self.slack = (self.slack * SLACK_DECAY).max(1.0);
+        } else if self.slack >= SLACK_MAX {
+            self.disk_rate = rate;
+        } else {
+            let factor = (self.disk_rate / rate).min(2.0);
+            self.slack = (self.slack * factor).min(SLACK_MAX);
+            self.window.widen(factor);
+        }
+    }
+}
+
+/// The rate of the cheapest cloud volumes. On a slower disk, the first flood reaches the largest slack once.
+const FIRST_DISK_RATE: f64 = 125e6;
+const RATE_SHARE: f64 = 0.85;
+const SLACK_MAX: f64 = 8.0;
+const SLACK_DECAY: f64 = 0.875;
+const INTERVAL: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The MB/s of a flood and the longest write in ms, once they have settled. Each write also takes `overhead_ms`.
+    fn settled(mb_per_second: u64, overhead_ms: u64) -> (u64, u128) {
+        let mut flood = FloodWindow::new(16 << 20);
+        let mut elapsed = Duration::ZERO;
+        let mut total = 0;
+        let mut longest = Duration::ZERO;
+        while elapsed.as_secs() < 30 {
+            let bytes = flood.window.limit().unwrap_or(8 << 20);
+            let time = Duration::from_micros(1000 * overhead_ms + bytes / mb_per_second);
+            elapsed += time;
+            flood.adjust_to_step(bytes, time, Duration::from_millis(8));
+            flood.note_progress(MonoTime(0) + elapsed, bytes, true);
+            if elapsed.as_secs() >= 20 {
+                total += bytes;
+                longest = longest.max(time);
+            }
+        }
+        (total / 10_000_000, longest.as_millis())
+    }
+
+    #[test]
+    fn a_flood_keeps_most_of_the_disk_although_no_write_meets_the_target() {
+        let (mb_per_second, _) = settled(125, 9);
+        assert!(mb_per_second >= 100, "{mb_per_second} MB/s; the smallest window gives 24");
+    }
+
+    #[test]
+    fn the_target_holds_on_a_disk_that_is_merely_slow() {
+        assert_eq!([40, 125, 500].map(|rate| settled(rate, 0).1), [8; 3]);
+    }
+}
