@@ -45,6 +45,8 @@ def main() -> None:
     parser.add_argument("--binary", required=True, type=binary, help="this build; by default a release build")
     parser.add_argument("--release", required=True, type=release, help="the path of a release's optimized binary")
     parser.add_argument("--pairs", type=int, default=2 * PAIRS_MIN)
+    parser.add_argument("--data", metavar="FOLDER", help="keep the data on this folder's disk, and compare the elapsed time instead")
+    parser.add_argument("--flush", choices=["wal", "none"], default="wal", help="the value of ottla.flush")
     flags = parser.parse_args()
     if re.fullmatch(r"\d+\.\d+\.\d+", flags.release.name):
         parser.error("a version is built without optimization, so any build would pass; give --release the path of an optimized binary")
@@ -59,7 +61,7 @@ def main() -> None:
         lines.flush()
         for _ in range(flags.pairs):
             sides.reverse()
-            for (_, runs), seconds in zip(sides, measure([program for program, _ in sides], lines.name), strict=True):
+            for (_, runs), seconds in zip(sides, measure([program for program, _ in sides], lines.name, flags), strict=True):
                 runs.append(seconds)
     report(own, released)
 
@@ -79,23 +81,26 @@ def report(own: list[dict[str, float]], released: list[dict[str, float]]) -> Non
         sys.exit(f"FAILED: the ratio may be above {RATIO_MAX} for: {'; '.join(unproven)}. More --pairs narrow the intervals.")
 
 
-def measure(programs: list[str], lines: str) -> list[dict[str, float]]:
-    """The processor seconds of a new node of each program, by load."""
+def measure(programs: list[str], lines: str, flags: argparse.Namespace) -> list[dict[str, float]]:
+    """The seconds of a new node of each program, by load."""
     seconds: list[dict[str, float]] = [{} for _ in programs]
     with contextlib.ExitStack() as stack:
-        folders = [stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm")) for _ in programs]
+        folders = [stack.enter_context(tempfile.TemporaryDirectory(dir=flags.data or "/dev/shm")) for _ in programs]
         nodes = [
-            stack.enter_context(Node(folder, {"num.partitions": PARTITIONS}, binary=program))
+            stack.enter_context(Node(folder, {"num.partitions": PARTITIONS, "ottla.flush": flags.flush}, binary=program))
             for folder, program in zip(folders, programs, strict=True)
         ]
 
         def timed(load: str, slices: int, work: Callable[[Node], None]) -> None:
             began = [processor_seconds(node) for node in nodes]
+            elapsed = dict.fromkeys(nodes, 0.0)
             for number in range(slices):
                 for node in nodes[:: -1 if number % 2 else 1]:
+                    slice_began = time.monotonic()
                     work(node)
+                    elapsed[node] += time.monotonic() - slice_began
             for node, before, own in zip(nodes, began, seconds, strict=True):
-                own[load] = processor_seconds(node) - before
+                own[load] = elapsed[node] if flags.data else processor_seconds(node) - before
 
         for node in nodes:
             node.start()

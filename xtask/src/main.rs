@@ -75,6 +75,8 @@ enum RepositoryTask {
     Overload(ForwardedArguments),
     /// Compare the processor time of produce and fetch with that of a release
     Paired(ForwardedArguments),
+    /// Measure ordinary loads on a given volume, beside a release and Apache Kafka
+    Volume(ForwardedArguments),
     /// Replace nodes of Apache Kafka by Ottla on their own data, and back
     Migration(migration::MigrationOptions),
     /// Make each system call of the real binary on its data fail in turn, then check all records
@@ -118,6 +120,7 @@ fn main() -> ExitCode {
         RepositoryTask::Routine(passed) => routine::run("bench/routine", &passed.args),
         RepositoryTask::Overload(passed) => routine::run("bench/overload", &passed.args),
         RepositoryTask::Paired(passed) => routine::run("bench/paired", &passed.args),
+        RepositoryTask::Volume(passed) => routine::run("bench/volume", &passed.args),
         RepositoryTask::Migration(options) => migration::run(options),
         RepositoryTask::Faults(options) => faults::run(&options),
         RepositoryTask::Sim(options) => sim::run(&options),

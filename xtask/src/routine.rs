@@ -1,5 +1,5 @@
-//! `cargo xtask routine`, `overload` and `paired`: each runs its folder of `bench` with librdkafka, this build and the binaries of
-//! the named releases.
+//! `cargo xtask routine`, `overload`, `paired` and `volume`: each runs its folder of `bench` with librdkafka, this build and the
+//! binaries of the named releases.
 
 use std::process::Command;
 

@@ -321,6 +321,16 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.wal.wait_durable(lsn).await
     }
 
+    /// Waits for space, for an append whose directory is unknown. Such a wait makes the flusher begin a pass, and a flood is held
+    /// back a hundred times a second. So if another directory `has_held_back` an append, this one gives it time to catch up first.
+    pub(crate) async fn wait_for_space_among(&self, has_held_back: bool) {
+        const CATCH_UP_TIME: Duration = Duration::from_millis(100);
+        if has_held_back && !self.has_held_back() {
+            self.inner.volume.env.sleep(CATCH_UP_TIME).await;
+        }
+        self.wait_for_space().await;
+    }
+
     pub(crate) fn has_held_back(&self) -> bool {
         self.inner.volume.wal.has_held_back()
     }

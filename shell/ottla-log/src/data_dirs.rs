@@ -433,12 +433,9 @@ impl<E: Env> DataDirs<E> {
             return only.wait_for_space().await;
         }
         let works = self.iter().filter(|dir| dir.failed().is_none());
-        // A wait makes any other directory flush at once, and a flood is held back a hundred times a second.
-        if let Some(dir) = self.iter().find(|dir| dir.failed().is_none() && dir.has_held_back()) {
-            return dir.wait_for_space().await;
-        }
+        let is_held_back = self.iter().any(DataDir::has_held_back);
         let mut rooms: Vec<Pin<Box<dyn Future<Output = ()> + Send + '_>>> =
-            works.map(|dir| Box::pin(dir.wait_for_space()) as _).collect();
+            works.map(|dir| Box::pin(dir.wait_for_space_among(is_held_back)) as _).collect();
         if rooms.is_empty() {
             return;
         }
