@@ -81,8 +81,13 @@ impl TurnScheduler {
                     task = woken;
                     continue;
                 }
-                // This lets the runtime look at its sockets and timers, and run the short turns that they bring.
-                tokio::task::yield_now().await;
+                // This lets the runtime look at its sockets and timers, and run the short turns that they bring. A lone task needs
+                // that only after a longer turn that has not ended with such a yield.
+                if !is_alone
+                    || task.history.last >= SHORT_TURN_MAX && !task.history.wishes.has_yielded
+                {
+                    tokio::task::yield_now().await;
+                }
             }
             let mut has_run = false;
             let turn_and_wake_up = poll_fn(|context| {
@@ -111,6 +116,7 @@ impl TurnScheduler {
         let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
         let wake_up = Arc::new(NotedWakeUp { waker, is_woken: AtomicBool::new(false) });
         let waker = Waker::from(Arc::clone(&wake_up));
+        POOL_USED_AT.set(Some(Instant::now()));
         let runtime = Handle::current();
         let is_control_thread = IS_CONTROL_THREAD.get();
         let turn = pool.run(move || {
@@ -165,13 +171,14 @@ impl ClientTask {
         is_alone: bool,
     ) -> Poll<()> {
         let began = Instant::now();
-        let clock = (!is_alone).then(|| ThreadClock::recent(began));
+        let clock = if is_alone { None } else { ThreadClock::recent(began, slot.is_some()) };
         let mut granted = self.history.likely_length();
         if is_alone && self.history.wishes.next_length < LONG_TURN {
             // A lone task may have long turns here, but the work that it announces can be far longer.
             granted = granted.min(LONG_TURN - Duration::from_nanos(1));
         }
-        let wishes = TaskWishes { next_length: Duration::ZERO, ..self.history.wishes };
+        let wishes =
+            TaskWishes { skips_queues: self.history.wishes.skips_queues, ..TaskWishes::default() };
         let turn = CurrentTurn {
             began,
             granted,
@@ -187,11 +194,15 @@ impl ClientTask {
         let turn = CURRENT_TURN.get().unwrap_or(turn);
         let elapsed = began.elapsed();
         // Only processor time counts. A modest client's turn also lasts long if the thread is preempted, or waits for a sync.
-        let used = match clock {
-            Some(clock) if elapsed >= SHORT_TURN_MAX => clock.used_since(began),
-            // This is enough to move the next turn to the pool, where it is measured exactly.
-            _ => elapsed.min(LONE_TURN_MAX),
-        };
+        let mut used = elapsed;
+        if elapsed >= SHORT_TURN_MAX {
+            used = match clock {
+                Some(clock) => clock.used_since(began),
+                // This is enough to move the next turn to the pool, where it is measured exactly.
+                None if is_alone => elapsed.min(LONE_TURN_MAX),
+                None => elapsed.min(ThreadClock::used_since_last_reading()),
+            };
+        }
         match turn.is_announced {
             true => self.history.add_announced(used),
             false => self.history.add(used.saturating_sub(turn.spent_aside)),
@@ -223,9 +234,14 @@ pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 
 /// See [`crate::Env::is_turn_over`].
 pub(super) fn is_over() -> bool {
-    CURRENT_TURN.get().is_some_and(|turn| {
-        turn.began.elapsed() >= if turn.is_announced { FULL_LONG_TURN } else { turn.limit }
-    })
+    let Some(mut turn) = CURRENT_TURN.get() else { return false };
+    let is_over =
+        turn.began.elapsed() >= if turn.is_announced { FULL_LONG_TURN } else { turn.limit };
+    if is_over {
+        turn.wishes.has_yielded = true;
+        CURRENT_TURN.set(Some(turn));
+    }
+    is_over
 }
 
 /// See [`crate::Env::request_turn`].
@@ -272,6 +288,8 @@ struct CurrentTurn {
 struct TaskWishes {
     next_length: Duration,
     skips_queues: bool,
+    /// The task was told that its turn is over, and so has ended it with a yield.
+    has_yielded: bool,
 }
 
 /// Ends the thread's turn, also after a panic.
@@ -353,10 +371,15 @@ struct ThreadClock {
 }
 
 impl ThreadClock {
-    fn recent(now: Instant) -> ThreadClock {
+    /// `None` if the turn is likely to be short, and the pools are idle. A turn that is overestimated then loses little.
+    fn recent(now: Instant, is_queued: bool) -> Option<ThreadClock> {
+        if !is_queued && now - POOL_USED_AT.get()? >= POOL_USE_MEMORY {
+            POOL_USED_AT.set(None);
+            return None;
+        }
         match LAST_READING.get() {
-            Some(last) if now - last.read_at < FULL_TURN => last,
-            _ => ThreadClock::read(now),
+            Some(last) if now - last.read_at < FULL_TURN => Some(last),
+            _ => Some(ThreadClock::read(now)),
         }
     }
 
@@ -365,6 +388,11 @@ impl ThreadClock {
         let reading = ThreadClock { read_at: now, used };
         LAST_READING.set(Some(reading));
         reading
+    }
+
+    fn used_since_last_reading() -> Duration {
+        let before = LAST_READING.get().map_or(Duration::ZERO, |last| last.used);
+        ThreadClock::read(Instant::now()).used.saturating_sub(before)
     }
 
     /// The least processor time that this thread can have used since `began`, which is not before this reading.
@@ -377,6 +405,8 @@ thread_local! {
     static IS_POOL_THREAD: Cell<bool> = const { Cell::new(false) };
     static CURRENT_TURN: Cell<Option<CurrentTurn>> = const { Cell::new(None) };
     static CURRENT_SLOT: Cell<Option<TurnSlot>> = const { Cell::new(None) };
+    /// When this thread last passed a turn to a pool.
+    static POOL_USED_AT: Cell<Option<Instant>> = const { Cell::new(None) };
     static LAST_READING: Cell<Option<ThreadClock>> = const { Cell::new(None) };
 }
 
@@ -391,6 +421,7 @@ const FULL_LONG_TURN: Duration = Duration::from_millis(20);
 const LONE_TURN_MAX: Duration = Duration::from_millis(10);
 /// Such a task yields after this time instead of [`FULL_TURN`].
 const FULL_LONE_TURN: Duration = Duration::from_millis(4);
+const POOL_USE_MEMORY: Duration = Duration::from_secs(5);
 const REMEMBERED_TURNS_MAX: u128 = 32;
 
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //! Writes are also slow for reasons that a shorter queue does not fix, such as busy processors. A limit that went by time alone
 //! would then fall to its minimum, and a flood would get a third of the disk. So the target time is multiplied by a *slack*, which
 //! grows while a flood that is held back stays well below the disk's rate.
+//!
+//! A flood that is held back never shows that rate. So now and then a *probe* gives it a larger window, as TCP BBR does.
 
 use std::time::Duration;
 
@@ -20,12 +22,26 @@ pub(crate) struct FloodWindow {
     disk_rate: f64,
     last_rates: [f64; 2],
     interval: RateInterval,
+    probe: Option<RateProbe>,
+    next_probe: MonoTime,
+    probe_pause: Duration,
+}
+
+/// The state to which a probe returns if the disk has no more to give.
+#[derive(Debug)]
+struct RateProbe {
+    window: InFlightWindow,
+    slack: f64,
+    disk_rate: f64,
+    /// The first interval only uses up the allowance for bursts.
+    is_first_interval: bool,
 }
 
 #[derive(Debug, Default)]
 struct RateInterval {
     began: MonoTime,
     bytes: u64,
+    largest_bytes: u64,
     /// The time in which a flood has waited for the limit.
     held_back: Duration,
     noted_at: MonoTime,
@@ -39,18 +55,21 @@ impl FloodWindow {
             disk_rate: FIRST_DISK_RATE,
             last_rates: [0.0; 2],
             interval: RateInterval::default(),
+            probe: None,
+            next_probe: MonoTime::default(),
+            probe_pause: PROBE_PAUSE_MIN,
         }
     }
 
     /// See [`InFlightWindow::adjust`].
     pub(crate) fn adjust(&mut self, bulk_bytes: u64, waited: Duration, target: Duration) {
-        self.window.adjust(bulk_bytes, waited, target.mul_f64(self.slack));
+        self.window.adjust(bulk_bytes, waited, self.stretched(target));
     }
 
     /// Adjusts the window to a step that has written `bytes` at once. It grows no further than what such steps write within the
     /// target, because each attempt with one more large batch would double the wait of some small appends.
     pub(crate) fn adjust_to_step(&mut self, bytes: u64, time: Duration, target: Duration) {
-        let within_target = bytes as f64 * self.slack * target.div_duration_f64(time);
+        let within_target = bytes as f64 * self.stretched(target).div_duration_f64(time);
         let may_grow = self.window.limit().is_none_or(|limit| (limit as f64) < within_target);
         self.adjust(if may_grow { bytes } else { 0 }, time, target);
     }
@@ -62,28 +81,70 @@ impl FloodWindow {
         let since_last = now.since(std::mem::replace(&mut interval.noted_at, now));
         if is_held_back && since_last < INTERVAL {
             interval.held_back += since_last;
+            interval.largest_bytes = interval.largest_bytes.max(bytes);
         }
         let time = now.since(interval.began);
         if time < INTERVAL {
             return;
         }
         let rate = interval.bytes as f64 / time.as_secs_f64();
-        let is_limited = interval.held_back >= time / 4 * 3;
+        let is_limited = interval.held_back >= time / 2;
+        let largest_bytes = interval.largest_bytes;
         *interval = RateInterval { began: now, noted_at: now, ..RateInterval::default() };
         let [last, second_last] = self.last_rates;
         self.last_rates = [rate, last];
         // An allowance for bursts can raise the rates of two intervals, and a checkpoint can lower that of one.
         self.disk_rate = self.disk_rate.max(rate.min(last).min(second_last));
-        let rate = rate.max(last);
-        if !is_limited || rate >= RATE_SHARE * self.disk_rate {
-            self.slack = (self.slack * SLACK_DECAY).max(1.0);
-        } else if self.slack >= SLACK_MAX {
-            self.disk_rate = rate;
-        } else {
-            let factor = (self.disk_rate / rate).min(2.0);
-            self.slack = (self.slack * factor).min(SLACK_MAX);
-            self.window.widen(factor);
+        match self.probe.take() {
+            Some(probe) if probe.is_first_interval => {
+                self.probe = Some(RateProbe { is_first_interval: false, ..probe });
+            }
+            Some(probe) => self.end_probe(&probe, now, rate),
+            None if is_limited && rate.max(last) < RATE_SHARE * self.disk_rate => {
+                self.raise_slack(now, rate.max(last));
+            }
+            None if is_limited && now >= self.next_probe => self.begin_probe(largest_bytes),
+            None => self.slack = (self.slack * SLACK_DECAY).max(1.0),
         }
+    }
+
+    fn stretched(&self, target: Duration) -> Duration {
+        target.mul_f64(self.slack).min(STRETCHED_TARGET_MAX.max(2 * target))
+    }
+
+    fn raise_slack(&mut self, now: MonoTime, rate: f64) {
+        if self.slack < SLACK_MAX {
+            return self.widen((self.disk_rate / rate).min(2.0), 0);
+        }
+        // Other work may have taken a part of the disk, and give it back soon.
+        self.disk_rate = rate;
+        self.probe_pause = PROBE_PAUSE_MIN;
+        self.next_probe = now + PROBE_PAUSE_MIN;
+    }
+
+    /// One batch is always admitted, so the `largest_bytes` of a write may exceed the window.
+    fn begin_probe(&mut self, largest_bytes: u64) {
+        let FloodWindow { window, slack, disk_rate, .. } = *self;
+        self.probe = Some(RateProbe { window, slack, disk_rate, is_first_interval: true });
+        self.widen(PROBE_FACTOR, largest_bytes);
+    }
+
+    /// After a gain, the next probe may follow at once.
+    fn end_probe(&mut self, probe: &RateProbe, now: MonoTime, rate: f64) {
+        if RATE_SHARE * rate > probe.disk_rate {
+            self.disk_rate = rate;
+            self.probe_pause = PROBE_PAUSE_MIN;
+            return;
+        }
+        self.window = probe.window;
+        self.slack = probe.slack;
+        self.next_probe = now + self.probe_pause;
+        self.probe_pause = (4 * self.probe_pause).min(PROBE_PAUSE_MAX);
+    }
+
+    fn widen(&mut self, factor: f64, bytes_min: u64) {
+        self.slack = (self.slack * factor).min(SLACK_MAX);
+        self.window.widen(factor, bytes_min);
     }
 }
 
@@ -92,6 +153,10 @@ const FIRST_DISK_RATE: f64 = 125e6;
 const RATE_SHARE: f64 = 0.85;
 const SLACK_MAX: f64 = 8.0;
 const SLACK_DECAY: f64 = 0.875;
+const STRETCHED_TARGET_MAX: Duration = Duration::from_millis(48);
+const PROBE_FACTOR: f64 = 2.5;
+const PROBE_PAUSE_MIN: Duration = Duration::from_secs(10);
+const PROBE_PAUSE_MAX: Duration = Duration::from_secs(600);
 const INTERVAL: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
@@ -104,13 +169,13 @@ mod tests {
         let mut elapsed = Duration::ZERO;
         let mut total = 0;
         let mut longest = Duration::ZERO;
-        while elapsed.as_secs() < 30 {
+        while elapsed.as_secs() < 40 {
             let bytes = flood.window.limit().unwrap_or(8 << 20);
             let time = Duration::from_micros(1000 * overhead_ms + bytes / mb_per_second);
             elapsed += time;
             flood.adjust_to_step(bytes, time, Duration::from_millis(8));
             flood.note_progress(MonoTime(0) + elapsed, bytes, true);
-            if elapsed.as_secs() >= 20 {
+            if elapsed.as_secs() >= 30 {
                 total += bytes;
                 longest = longest.max(time);
             }
@@ -120,8 +185,14 @@ mod tests {
 
     #[test]
     fn a_flood_keeps_most_of_the_disk_although_no_write_meets_the_target() {
-        let (mb_per_second, _) = settled(125, 9);
-        assert!(mb_per_second >= 100, "{mb_per_second} MB/s; the smallest window gives 24");
+        let (mb_per_second, _) = settled(125, 8);
+        assert!(mb_per_second >= 83, "{mb_per_second} MB/s; the windows give 26 to 104");
+    }
+
+    #[test]
+    fn a_flood_finds_the_rate_of_a_quicker_disk() {
+        let (mb_per_second, _) = settled(250, 4);
+        assert!(mb_per_second >= 165, "{mb_per_second} MB/s; the target alone gives 125");
     }
 
     #[test]

@@ -88,12 +88,12 @@ impl IoScheduler {
 
     /// Counts an append as held back until the guard is dropped.
     pub(crate) fn hold_back(&self) -> HeldBackGuard<'_> {
-        self.held_back.fetch_add(1, Ordering::Relaxed);
+        self.held_back.fetch_add(1, Ordering::SeqCst);
         HeldBackGuard(self)
     }
 
     pub(crate) fn is_holding_back(&self) -> bool {
-        self.held_back.load(Ordering::Relaxed) > 0
+        self.held_back.load(Ordering::SeqCst) > 0
     }
 
     /// Notes the duration of a synced write of the write-ahead log, which shows how long the disk's queue is.

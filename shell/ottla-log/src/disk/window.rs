@@ -22,8 +22,9 @@ impl InFlightWindow {
         self.bytes = self.bytes_max;
     }
 
-    pub(crate) fn widen(&mut self, factor: f64) {
-        self.bytes = ((self.bytes as f64 * factor) as u64).min(self.bytes_max);
+    /// Raises the limit to `bytes_min`, and then multiplies it.
+    pub(crate) fn widen(&mut self, factor: f64, bytes_min: u64) {
+        self.bytes = ((self.bytes.max(bytes_min) as f64 * factor) as u64).min(self.bytes_max);
     }
 
     /// `None` if the disk is so quick that it needs no limit.

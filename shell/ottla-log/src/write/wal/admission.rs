@@ -172,8 +172,9 @@ impl<E: Env> Wal<E> {
     /// Waits until the disk has caught up. Wakes one waiting append at a time, in order: if all retried at once, most
     /// would be refused again.
     async fn wait_turn(&self) {
+        // This comes before the first check, so that either the check sees the end of a step, or the writer sees this append.
+        let _waiting = self.scheduler.hold_back();
         while self.holds_back() && self.check().is_ok() && !self.trouble.lasts() {
-            let _waiting = self.scheduler.hold_back();
             self.kick();
             self.admission.turn.notified().await;
         }
@@ -219,7 +220,7 @@ impl<E: Env> Wal<E> {
 
     /// Wakes the first append that waits for the disk, if the disk has caught up.
     pub(super) fn wake_held_back(&self) {
-        if !self.holds_back() {
+        if self.scheduler.is_holding_back() && !self.holds_back() {
             self.admission.wake_next();
         }
     }

@@ -41,7 +41,7 @@ impl<F> WritebackQueue<F> {
         let congested_until = MonoTime::default();
         let state = WritebackState { ranges: VecDeque::new(), has_worker: false, congested_until };
         let mut in_flight = FloodWindow::new(2 * BACKLOG_BYTES);
-        in_flight.window.open();
+        in_flight.window.widen(1.0, BACKLOG_BYTES_MIN);
         WritebackQueue {
             state: Mutex::new(state),
             queued: AtomicU64::new(0),
