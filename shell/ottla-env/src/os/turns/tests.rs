@@ -18,7 +18,8 @@ fn poll_once<F: Future>(future: &mut Pin<Box<F>>) -> Option<F::Output> {
 }
 
 fn compute_for(length: Duration) {
-    let used = || ThreadClock::read(Instant::now()).used;
+    // `ThreadClock` would replace the reading by which this turn is measured.
+    let used = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
     let end = used() + length;
     while used() < end {}
 }

@@ -50,7 +50,7 @@ fn a_reader_outruns_appends_that_fill_the_disk() {
 #[test]
 fn the_limit_of_bulk_appends_follows_the_time_of_their_steps() {
     let scheduler = with_small_appends();
-    for (time, expected) in [(4 * MS, u64::MAX), (50 * MS, 256 << 10)] {
+    for (time, expected) in [(4 * MS, 1536 << 10), (MS / 2, u64::MAX), (50 * MS, 256 << 10)] {
         for _ in 0..500 {
             scheduler.note_bulk_append(1 << 20);
             scheduler.note_step(START, 1 << 20, time);
