@@ -104,7 +104,9 @@ impl IoScheduler {
         let drift = if now < state.background_until { Duration::ZERO } else { known / DRIFT_PARTS };
         let latency = time.min(known + drift);
         state.latency = Some(latency);
-        if latency < LOCAL_LATENCY && !std::mem::replace(&mut state.is_local, true) {
+        // The writes of a simulated disk take no time, which says nothing about it.
+        let is_local = !latency.is_zero() && latency < LOCAL_LATENCY;
+        if is_local && !std::mem::replace(&mut state.is_local, true) {
             state.appends.window.open();
             state.background.open();
         }
