@@ -23,7 +23,7 @@ IMPORT_MB = 600
 IMPORT_RECORD_BYTES = 10_000
 # The modest producers run alone for this long.
 LEAD_SECONDS = 2
-# A compaction counts as complete once the topic has shrunk, and has then kept its size for this long.
+# A compaction counts as complete once each partition has lost a quarter, and the topic has then kept its size for this long.
 SETTLED_SECONDS = 5
 
 
@@ -68,7 +68,8 @@ def beside_compaction(station: Station) -> Sample:
     def has_settled() -> bool:
         if (size := station.size_mb(topic)) < sizes[-1][0]:
             sizes.append((size, time.monotonic()))
-        return len(sizes) > 1 and time.monotonic() > sizes[-1][1] + SETTLED_SECONDS
+        largest = max(station.size_mb(topic, partition) for partition in range(BACKLOG_PARTITIONS))
+        return largest < 0.75 * sizes[0][0] / BACKLOG_PARTITIONS and time.monotonic() > sizes[-1][1] + SETTLED_SECONDS
 
     def compact() -> float:
         policy = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)

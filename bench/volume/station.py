@@ -92,12 +92,12 @@ class Station:
         mb, seconds, p99_ms = map(float, figures)
         return Sample(mb, seconds, p99_ms, other_rate)
 
-    def segments(self, topic: str) -> list[Path]:
-        return list(self.data.glob(f"{topic}-*/*.log"))
+    def segments(self, topic: str, partition: int | str = "*") -> list[Path]:
+        return list(self.data.glob(f"{topic}-{partition}/*.log"))
 
-    def size_mb(self, topic: str) -> float:
+    def size_mb(self, topic: str, partition: int | str = "*") -> float:
         total = 0
-        for path in self.segments(topic):
+        for path in self.segments(topic, partition):
             with contextlib.suppress(FileNotFoundError):
                 total += path.stat().st_size
         return total / 1e6
