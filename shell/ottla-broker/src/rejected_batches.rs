@@ -82,6 +82,7 @@ impl ProducerPartition {
 
 impl RejectedBatches {
     /// Whether there are any rejected batches.
+    #[inline]
     pub(crate) fn any(&self) -> bool {
         self.any.load(Ordering::Relaxed)
     }

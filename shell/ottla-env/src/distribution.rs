@@ -19,6 +19,7 @@ impl Default for Distribution {
 }
 
 impl Distribution {
+    #[inline]
     pub fn add(&self, value: u64) {
         self.counts[bucket_of(value)].fetch_add(1, Relaxed);
         self.sum.fetch_add(value, Relaxed);

@@ -88,7 +88,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static {
     fn disconnector(&mut self) -> Option<Disconnector> {
         None
     }
-    /// Waits until reading may succeed.
+    /// Waits until reading may succeed. Only the task that reads may call it.
     ///
     /// # Errors
     /// If the socket is closed.

@@ -9,6 +9,7 @@ pub struct MonoTime(pub u64);
 
 impl MonoTime {
     /// The time since `earlier`, or zero if `earlier` is later.
+    #[inline]
     pub fn since(self, earlier: MonoTime) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

@@ -43,8 +43,7 @@ pub(crate) fn table(messages: &[MessageSchema]) -> String {
 const METHODS: &str = r#"
     /// `None` for a number without an API, or of one that Kafka has removed.
     pub fn from_i16(key: i16) -> Option<ApiKey> {
-        let at = ROWS.binary_search_by_key(&key, |row| row.key.code()).ok()?;
-        Some(ROWS[at].key)
+        Some(Self::row_of(key)?.key)
     }
 
     pub const fn code(self) -> i16 {
@@ -91,8 +90,13 @@ const METHODS: &str = r#"
     }
 
     fn row(self) -> &'static Row {
-        let at = ROWS.binary_search_by_key(&self, |row| row.key);
-        &ROWS[at.expect("every key has its row")]
+        Self::row_of(self.code()).expect("every key has its row")
+    }
+
+    fn row_of(key: i16) -> Option<&'static Row> {
+        // Up to the first removed API, a key is the index of its row. That spares Produce and Fetch the search.
+        let direct = ROWS.get(usize::try_from(key).ok()?).filter(|row| row.key.code() == key);
+        direct.or_else(|| ROWS.get(ROWS.binary_search_by_key(&key, |row| row.key.code()).ok()?))
     }
 }
 "#;

@@ -26,6 +26,7 @@ pub enum Compression {
 impl Compression {
     pub const ALL: [Compression; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
+    #[inline]
     pub fn from_code(code: u8) -> Result<Compression, BatchError> {
         Self::ALL.get(code as usize).copied().ok_or(BatchError::UnknownCompression(code))
     }

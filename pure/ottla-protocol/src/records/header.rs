@@ -208,11 +208,13 @@ pub fn verify_crc(batch: &[u8]) -> Result<(), BatchError> {
 }
 
 /// Sets the base offset, which is the batch's position in the log. `batch` must contain a header.
+#[inline]
 pub fn set_base_offset(batch: &mut [u8], base_offset: i64) {
     batch[..8].copy_from_slice(&base_offset.to_be_bytes());
 }
 
 /// Sets the epoch of the leader that appends the batch. `batch` must contain a header.
+#[inline]
 pub fn set_leader_epoch(batch: &mut [u8], leader_epoch: i32) {
     batch[LEADER_EPOCH_AT..MAGIC_AT].copy_from_slice(&leader_epoch.to_be_bytes());
 }

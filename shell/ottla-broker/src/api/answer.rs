@@ -131,6 +131,7 @@ impl Envelope {
         Ok(response.encode(encoder, self.version)?)
     }
 
+    #[inline]
     fn write_header(self, encoder: &mut Encoder) -> Result<(), EncodeError> {
         let correlation_id = self.correlation_id;
         let header = ResponseHeader { correlation_id, ..ResponseHeader::default() };

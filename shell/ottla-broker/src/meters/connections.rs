@@ -106,6 +106,7 @@ impl PeerTraits {
     }
 
     /// Whether the last fetch was a follower's.
+    #[inline]
     pub(crate) fn is_follower(&self) -> bool {
         self.is_follower.load(Relaxed)
     }

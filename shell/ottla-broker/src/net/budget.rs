@@ -77,6 +77,7 @@ impl Budget {
     }
 
     /// Whether connections must take no more memory than their requests need.
+    #[inline]
     pub(crate) fn is_half_used(&self) -> bool {
         self.used() > self.limit / 2
     }
@@ -101,6 +102,7 @@ impl Budget {
     }
 
     /// Takes `bytes` more for a reservation that will grow to `final_bytes`.
+    #[inline]
     fn try_take(&self, bytes: usize, final_bytes: usize) -> bool {
         let kept = if final_bytes > SMALL_BYTES_MAX { self.limit / SMALL_PARTS } else { 0 };
         self.used
@@ -149,6 +151,7 @@ impl Reservation {
     }
 
     /// Returns all but `bytes` to the budget, and the overdraft unless they need it.
+    #[inline]
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         let freed = self.bytes.saturating_sub(bytes);
         if freed == 0 && self.overdraft.is_none() {

@@ -256,8 +256,11 @@ impl<E: Env> ClientConnection<E> {
     }
 
     async fn serve(&mut self, frame: RequestFrame) -> Result<(), ConnectionEnd> {
-        let RequestFrame { bytes, has_own_buffer, reservation } = frame;
-        let Some(bytes) = self.serve_login(bytes).await? else { return Ok(()) };
+        let RequestFrame { mut bytes, has_own_buffer, reservation } = frame;
+        if self.login.is_some() {
+            let Some(request) = self.serve_login(bytes).await? else { return Ok(()) };
+            bytes = request;
+        }
         if delegate::is_asked(&bytes) && !self.context.is_controller {
             return Box::pin(self.serve_delegation(bytes)).await;
         }

@@ -159,6 +159,7 @@ impl Intake {
     }
 
     /// Releases memory before a wait. If few bytes have arrived, they are copied and the buffer returns to the pool.
+    #[inline]
     pub(crate) fn release_memory(&mut self) {
         if self.bytes.len() > UNCHARGED_MAX || self.is_anonymous {
             return;
@@ -175,6 +176,7 @@ impl Intake {
     }
 
     /// The bytes that the first request lacks, if it has a buffer of its own. Otherwise 0.
+    #[inline]
     pub(crate) fn missing_bytes(&self) -> usize {
         if !self.is_own_buffer {
             return 0;
@@ -199,6 +201,7 @@ impl Intake {
     }
 
     /// Length of the next request, if its length field has arrived.
+    #[inline]
     fn announced(&self, limit: usize) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.bytes.first_chunk::<PREFIX>() else { return Ok(None) };
         if !self.is_known

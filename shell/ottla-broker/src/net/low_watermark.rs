@@ -20,6 +20,7 @@ pub(super) struct LowWatermark {
 
 impl LowWatermark {
     /// Call before a wait, with the bytes that the client is sure to send. Returns the socket's new watermark, if it changes.
+    #[inline]
     pub(super) fn update(&mut self, missing_bytes: usize) -> Option<usize> {
         self.is_suspended &= missing_bytes >= BYTES_MIN;
         let wanted = self.is_wanted(missing_bytes).then(|| missing_bytes.min(BYTES_MAX));

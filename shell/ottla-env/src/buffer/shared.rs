@@ -42,6 +42,7 @@ struct SharedMemory {
 }
 
 impl SharedMemory {
+    #[inline]
     fn published(&self) -> usize {
         self.published.load(Ordering::Acquire)
     }
@@ -105,6 +106,7 @@ impl SharedBuffer {
     }
 
     /// Number of bytes that can be read.
+    #[inline]
     pub fn published(&self) -> usize {
         self.inner.published()
     }
@@ -118,6 +120,7 @@ impl SharedBuffer {
     ///
     /// # Panics
     /// If the range is not published, or touches the open hole.
+    #[inline]
     pub fn as_written(&self, range: Range<usize>) -> &[u8] {
         self.inner.slice(range)
     }
@@ -174,6 +177,7 @@ impl BufferWriter {
     ///
     /// # Panics
     /// If a hole is already open.
+    #[inline]
     pub fn reserve(&mut self) -> Result<Hole, BufferFull> {
         let position = self.inner.published();
         assert_eq!(self.inner.hole.load(Ordering::Relaxed), NO_HOLE, "one hole at a time");
@@ -202,11 +206,13 @@ impl BufferWriter {
     }
 
     /// Number of published bytes.
+    #[inline]
     pub fn published(&self) -> usize {
         self.inner.published()
     }
 
     /// Number of bytes that still fit.
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.inner.memory.capacity() - self.inner.published()
     }

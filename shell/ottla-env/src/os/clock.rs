@@ -23,6 +23,7 @@ impl ClockZero {
         ClockZero(Instant::now())
     }
 
+    #[inline]
     pub(super) fn elapsed(self) -> MonoTime {
         MonoTime(u64::try_from(self.0.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
@@ -69,6 +70,7 @@ impl OsSleep {
 
 impl Future for OsSleep {
     type Output = ();
+    #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.0.as_mut().poll(cx)
     }

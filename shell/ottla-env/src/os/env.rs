@@ -194,6 +194,7 @@ impl Env for OsEnv {
     type Stream = OsStream;
     type Sleep = OsSleep;
 
+    #[inline]
     fn now(&self) -> MonoTime {
         self.inner.origin.elapsed()
     }
@@ -242,6 +243,7 @@ impl Env for OsEnv {
         self.spawn_in_turns(name, Box::pin(future))
     }
 
+    #[inline]
     fn is_turn_over(&self) -> bool {
         turns::is_over()
     }
@@ -297,6 +299,7 @@ impl Env for OsEnv {
         self.failure.set(reason);
     }
 
+    #[inline]
     fn is_node_failed(&self) -> bool {
         self.failure.is_set()
     }

@@ -225,6 +225,7 @@ impl File for OsFile {
         portable::is_cached(&self.file, position, len)
     }
 
+    #[inline]
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.write(bytes, position)?;
         self.end_write()

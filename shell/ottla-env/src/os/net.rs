@@ -196,6 +196,7 @@ impl Stream for OsStream {
     fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
         self.socket.try_read(buf)
     }
+    #[inline]
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
         self.socket.try_write_vectored(bufs)
     }
@@ -233,7 +234,8 @@ impl Stream for OsStream {
         Some(self.shared.get_or_insert_with(new).disconnector())
     }
     async fn readable(&self) -> io::Result<()> {
-        self.socket.readable().await
+        // tokio's `readable` keeps a list of waiting tasks, which costs each request three more locks.
+        poll_fn(|context| self.socket.poll_read_ready(context)).await
     }
     async fn writable(&self) -> io::Result<()> {
         self.socket.writable().await
@@ -298,6 +300,7 @@ mod poll {
     use super::OsStream;
 
     impl AsyncRead for OsStream {
+        #[inline]
         fn poll_read(
             mut self: Pin<&mut Self>,
             cx: &mut Context<'_>,

@@ -63,10 +63,10 @@ impl TurnScheduler {
     pub(super) async fn run(self: Arc<Self>, future: BoxedTask) {
         let mut task = ClientTask { future, history: TurnHistory::default() };
         loop {
-            let length = task.history.likely_length();
             let mut slot = None;
             let mut is_alone = false;
-            if length >= SHORT_TURN_MAX && !task.history.wishes.skips_queues {
+            if task.history.must_queue() {
+                let length = task.history.likely_length();
                 let queue = QUEUE_LENGTHS.partition_point(|least| *least <= length) - 1;
                 slot = Some(self.queues[queue].enter(task.history.charge()).await);
                 let start = || ThreadPool::start("ottla-long", self.threads);
@@ -90,13 +90,13 @@ impl TurnScheduler {
                 }
             }
             let mut has_run = false;
-            let turn_and_wake_up = poll_fn(|context| {
-                if std::mem::replace(&mut has_run, true) {
+            let turns_until_queued = poll_fn(|context| {
+                if std::mem::replace(&mut has_run, true) && task.history.must_queue() {
                     return Poll::Ready(false);
                 }
-                task.take_turn(context, slot.take(), is_alone).map(|()| true)
+                task.take_turn(context, slot.take(), std::mem::take(&mut is_alone)).map(|()| true)
             });
-            if turn_and_wake_up.await {
+            if turns_until_queued.await {
                 return;
             }
         }
@@ -188,8 +188,10 @@ impl ClientTask {
             wishes,
         };
         CURRENT_TURN.set(Some(turn));
-        CURRENT_SLOT.set(slot);
-        let _guard = TurnGuard;
+        let _guard = TurnGuard { has_slot: slot.is_some() };
+        if slot.is_some() {
+            CURRENT_SLOT.set(slot);
+        }
         let polled = self.future.as_mut().poll(context);
         let turn = CURRENT_TURN.get().unwrap_or(turn);
         let elapsed = began.elapsed();
@@ -293,12 +295,16 @@ struct TaskWishes {
 }
 
 /// Ends the thread's turn, also after a panic.
-struct TurnGuard;
+struct TurnGuard {
+    has_slot: bool,
+}
 
 impl Drop for TurnGuard {
     fn drop(&mut self) {
         CURRENT_TURN.set(None);
-        release_slot();
+        if self.has_slot {
+            release_slot();
+        }
     }
 }
 
@@ -341,6 +347,10 @@ impl TurnHistory {
 
     fn likely_length(&self) -> Duration {
         self.longest.max(self.wishes.next_length).max(self.likely_announced())
+    }
+
+    fn must_queue(&self) -> bool {
+        !self.wishes.skips_queues && self.likely_length() >= SHORT_TURN_MAX
     }
 
     fn is_alone(&self, turn_number: u64) -> bool {

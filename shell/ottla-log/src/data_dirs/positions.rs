@@ -19,6 +19,7 @@ pub struct WalPositions {
 
 impl WalPositions {
     /// Raises the position of directory `dir` to at least `lsn`.
+    #[inline]
     pub fn raise(&mut self, dir: DirIndex, lsn: u64) {
         if dir.is_first() {
             self.first = self.first.max(lsn);
@@ -42,6 +43,7 @@ impl WalPositions {
         }
     }
 
+    #[inline]
     pub(super) fn positions(&self) -> impl Iterator<Item = (DirIndex, u64)> {
         std::iter::once((DirIndex::FIRST, self.first)).chain(self.others.iter().copied())
     }

@@ -92,12 +92,14 @@ impl IoScheduler {
         HeldBackGuard(self)
     }
 
+    #[inline]
     pub(crate) fn is_holding_back(&self) -> bool {
         self.held_back.load(Ordering::SeqCst) > 0
     }
 
-    /// Notes the duration of a synced write of the write-ahead log, which shows how long the disk's queue is.
-    pub(crate) fn note_write(&self, now: MonoTime, time: Duration) {
+    /// Notes the duration of a synced write of the write-ahead log, which shows how long the disk's queue is. Returns the time of a
+    /// write to the idle disk.
+    pub(crate) fn note_write(&self, now: MonoTime, time: Duration) -> Duration {
         let mut state = self.state.lock();
         let known = state.latency.unwrap_or(time);
         // The estimate must not rise with the queue that it is meant to reveal.
@@ -114,6 +116,7 @@ impl IoScheduler {
         if bytes > 0 && now < state.small_appends_until {
             state.background.adjust(bytes, time, latency + QUEUE_TARGET.max(2 * latency));
         }
+        latency
     }
 
     /// Notes a step of the WAL writer that has made `bytes` durable.
@@ -148,11 +151,6 @@ impl IoScheduler {
 
     pub(crate) fn has_small_appends(&self, now: MonoTime) -> bool {
         now < self.state.lock().small_appends_until
-    }
-
-    /// The time of a write to the idle disk.
-    pub(crate) fn latency(&self) -> Duration {
-        self.state.lock().latency.unwrap_or_default()
     }
 
     /// The size of a piece of background I/O. `None` if such I/O has no limit now.

@@ -96,6 +96,7 @@ impl DiskErrors {
     }
 
     /// Whether the problem has lasted for a while.
+    #[inline]
     pub(crate) fn lasts(&self) -> bool {
         self.lasts.load(Ordering::Acquire)
     }

@@ -66,16 +66,14 @@ impl<E: Env> PartitionLog<E> {
         let is_bulk = self.volume.wal.is_bulk(state.wal.pending_bytes + records.len());
         let writeback_mark = state.wal.writeback_mark;
         drop(state);
-        if self.volume.options.flush == FlushMode::None && !self.id.topic.starts_with("__") {
+        if self.volume.options.flush == FlushMode::None && !self.is_internal() {
             self.volume.wal.admit_unsynced(writeback_mark)?;
         }
         match options.origin {
             BatchOrigin::Client => self.volume.wal.admit(records.len(), is_bulk)?,
             // A follower accepts records of internal topics even on a full disk, because they can free space, for example by
             // deleting a topic.
-            BatchOrigin::Replica if !self.id.topic.starts_with("__") => {
-                self.volume.wal.admit_copy()?
-            }
+            BatchOrigin::Replica if !self.is_internal() => self.volume.wal.admit_copy()?,
             BatchOrigin::Replica | BatchOrigin::Coordinator => {}
         }
         let rules = BatchRules {
@@ -105,6 +103,10 @@ impl<E: Env> PartitionLog<E> {
             self.notify(MovedOffset::LogEnd);
         }
         Ok(appended)
+    }
+
+    fn is_internal(&self) -> bool {
+        self.id.topic.as_bytes().starts_with(b"__")
     }
 
     /// The topic's codec, if an append would convert this batch to it.
@@ -223,7 +225,7 @@ impl<E: Env> PartitionLog<E> {
             }
         } else if options.now_ms.abs_diff(state.wal.bulk_append_ms) > BULK_MEMORY_MS
             // A node always appends to internal topics, so they would keep the limits on for ever.
-            && !self.id.topic.starts_with("__")
+            && !self.is_internal()
         {
             wal.scheduler.note_small_append();
         }
@@ -370,6 +372,7 @@ fn apply_batches(
 }
 
 /// The offset of the first record. Batches that a follower fetched keep their offsets, which must not be below its log end offset.
+#[inline]
 fn first_offset(
     state: &LogState,
     validated: &Validated,

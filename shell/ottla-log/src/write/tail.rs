@@ -135,6 +135,7 @@ impl Tail {
     }
 
     /// Number of the newest batch's staging buffer. 0 if it is in other memory.
+    #[inline]
     pub(crate) fn buffer(&self) -> u64 {
         let staged = self.held.back().filter(|held| matches!(held.memory, TailBytes::Staged(_)));
         staged.map_or(0, |held| held.buffer)

@@ -74,6 +74,7 @@ impl RoleAndEpoch {
         u64::from(self.epoch.cast_unsigned()) << 2 | role
     }
 
+    #[inline]
     fn unpack(word: u64) -> RoleAndEpoch {
         let role = match word & 3 {
             0 => RoleKind::Nothing,

@@ -133,6 +133,7 @@ impl PartitionWatchers {
     }
 
     /// Call this when consumers may see more records.
+    #[inline]
     pub(crate) fn progressed(&self) {
         let appended = self.appended.load(Ordering::SeqCst);
         self.visible.store(appended, Ordering::SeqCst);

@@ -32,6 +32,7 @@ impl ClientConnections {
     }
 
     /// Whether a request with this key closes its connection. The requests of `ottla cluster health` are still served.
+    #[inline]
     pub(crate) fn refuses(&self, key: ApiKey) -> bool {
         self.is_refusing.load(Ordering::Relaxed)
             && !matches!(

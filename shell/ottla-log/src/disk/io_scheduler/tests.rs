@@ -35,7 +35,10 @@ fn background_work_is_limited_only_while_writes_are_slow_however_long_that_lasts
     let scheduler = with_small_appends();
     for (time, expected) in [(2 * MS, None), (20 * MS, Some(128 << 10)), (2 * MS, None)] {
         read_beside_writes_of(&scheduler, time);
-        assert_eq!((scheduler.piece_bytes(START), scheduler.latency()), (expected, MS));
+        assert_eq!(
+            (scheduler.piece_bytes(START), scheduler.state.lock().latency),
+            (expected, Some(MS))
+        );
     }
 }
 

@@ -67,11 +67,13 @@ impl Admission {
         }
     }
 
+    #[inline]
     pub(super) fn set_used_bytes(&self, bytes: u64) {
         self.used_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Whether the WAL files are so full that such an entry is refused as busy.
+    #[inline]
     pub(super) fn is_full_for(&self, urgency: Urgency) -> bool {
         let limit = match urgency {
             Urgency::Client | Urgency::MayWait => self.busy_above_bytes,

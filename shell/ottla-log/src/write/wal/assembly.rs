@@ -74,6 +74,7 @@ impl Assembler {
     }
 
     /// The bytes of a run as a WAL group, if they can be written straight from the staging buffer.
+    #[inline]
     pub(super) fn staged_group<'a>(
         &self,
         run: &'a StagedRun,

@@ -34,6 +34,7 @@ impl BandwidthWatch {
         BandwidthWatch { period_bytes, ..BandwidthWatch::default() }
     }
 
+    #[inline]
     pub(super) fn is_scarce(&self) -> bool {
         self.is_scarce
     }
@@ -71,6 +72,7 @@ impl BandwidthWatch {
     }
 
     /// Notes the durable position after a step.
+    #[inline]
     pub(super) fn note_position(&mut self, now: MonoTime, lsn: u64) {
         if let Some(period_bytes) = self.period_bytes {
             self.is_scarce = lsn / period_bytes % 2 == 1;

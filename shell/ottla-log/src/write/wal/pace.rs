@@ -33,6 +33,7 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// Adds one write.
+    #[inline]
     pub(super) fn note(&self, nanos: u128, bytes: usize) {
         let nanos = u64::try_from(nanos).unwrap_or(u64::MAX);
         self.writes.fetch_add(1, Ordering::Relaxed);
@@ -47,6 +48,7 @@ impl Pace {
     }
 
     /// Notes the time from the beginning of a step until its entries were durable.
+    #[inline]
     pub(super) fn note_step(&self, time: Duration) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let before = self.last_nanos.load(Ordering::Relaxed);
@@ -68,6 +70,7 @@ impl Pace {
     }
 
     /// Whether the disk is fast enough for network threads to write the log themselves.
+    #[inline]
     pub(super) fn is_quick(&self) -> bool {
         self.average_nanos.load(Ordering::Relaxed) <= INLINE_NANOS_MAX
     }

@@ -79,6 +79,7 @@ impl StagedRun {
     }
 
     /// Size of all entries.
+    #[inline]
     pub(crate) fn payload_bytes(&self) -> usize {
         usize::try_from(self.end_lsn - self.start_lsn).expect("a run fits the memory")
     }

@@ -159,8 +159,7 @@ impl<E: Env> Wal<E> {
         let time = now.since(began);
         self.pace.note(time.as_nanos(), group.len());
         if self.flush == FlushMode::Wal && written.is_ok() {
-            self.scheduler.note_write(now, time);
-            let latency = self.scheduler.latency();
+            let latency = self.scheduler.note_write(now, time);
             self.large_steps.lock().bandwidth.note_write(now, group.len() as u64, time, latency);
         }
         self.note_files(files);

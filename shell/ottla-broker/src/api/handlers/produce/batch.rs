@@ -28,6 +28,7 @@ type BatchRejection = (ErrorCode, String);
 
 /// Whether `records` are exactly one batch that `version` may contain: the usual case. `header` is the header of the
 /// first batch.
+#[inline]
 pub(super) fn is_one_batch(records: &Bytes, header: &BatchHeader, version: i16) -> bool {
     version >= ZSTD && header.size_in_bytes() == records.len()
 }
