@@ -382,8 +382,9 @@ impl<E: Env> ClientConnection<E> {
             let work = pin!(append.confirm(node, context));
             socket.drive(work, limits.frame_bytes, false).await?;
         }
-        self.uncommitted = true;
         loop {
+            // Each wait below may commit. The records of the next step need another commit, or they would wait for the flusher.
+            self.uncommitted = true;
             match append.step(&self.node, &self.context) {
                 AppendStep::Done => break,
                 AppendStep::TurnOver => tokio::task::yield_now().await,
@@ -393,7 +394,6 @@ impl<E: Env> ClientConnection<E> {
                     let ClientConnection { node, socket, limits, .. } = self;
                     let work = pin!(Box::pin(append.read_schemas(node)));
                     socket.drive(work, limits.frame_bytes, false).await?;
-                    self.uncommitted = true;
                 }
             }
             self.active_at = self.node.env.now();

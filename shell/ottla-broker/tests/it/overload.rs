@@ -136,6 +136,37 @@ fn a_producer_that_waits_for_memory_behind_a_slow_disk_keeps_its_connection() {
 }
 
 #[test]
+fn a_burst_that_was_held_back_for_the_disk_is_acknowledged_without_a_further_request() {
+    let sim = Sim::new(7);
+    let env = sim.node("node");
+    let place = Place { ip: env.ip(), env, folder: "/data".into() };
+    sim.block_on(async {
+        let node = place.start(&[]).await;
+        let created = node.connect().await.call(7, &create_request("t", 2, 1)).await;
+        assert_eq!(created.topics[0].error_code, 0);
+        let sync = Duration::from_millis(10);
+        sim.disk("node").set_latency(sync, sync);
+        let request = produce_request("t", batch(BatchOptions::default(), &[&"x".repeat(900_000)]));
+        let mut producer = node.connect().await;
+        for _ in 0..3 {
+            // A large append is held back only beside small ones.
+            write(&node, "t", 1, 10).await;
+            let began = node.env.now();
+            let mut ids = Vec::new();
+            for _ in 0..3 {
+                ids.push(producer.post(9, &request).await);
+            }
+            for id in ids {
+                let response = producer.answer::<ProduceRequest>(9, id).await;
+                assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+            }
+            let waited = node.env.now().since(began);
+            assert!(waited < 30 * sync, "{waited:?}");
+        }
+    });
+}
+
+#[test]
 fn consumers_that_do_not_read_stay_within_their_allowance_and_keep_their_connections() {
     on_sim(async |place| {
         let node = start(&place, 1).await;
