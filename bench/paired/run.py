@@ -47,6 +47,7 @@ def main() -> None:
     parser.add_argument("--pairs", type=int, default=2 * PAIRS_MIN)
     parser.add_argument("--data", metavar="FOLDER", help="keep the data on this folder's disk, and compare the elapsed time instead")
     parser.add_argument("--flush", choices=["wal", "none"], default="wal", help="the value of ottla.flush")
+    parser.add_argument("--only-produce", action="store_true", help="run only the two loads that vary most, and so need the most pairs")
     flags = parser.parse_args()
     if re.fullmatch(r"\d+\.\d+\.\d+", flags.release.name):
         parser.error("a version is built without optimization, so any build would pass; give --release the path of an optimized binary")
@@ -109,6 +110,8 @@ def measure(programs: list[str], lines: str, flags: argparse.Namespace) -> list[
             kcat(node, f"-P -t warm-up -X batch.size=16384 -l {lines}")
         timed("produce, batches of 16 kB", PRODUCE_SLICES, lambda node: kcat(node, f"-P -t small -X batch.size=16384 -l {lines}"))
         timed("produce, batches of 1 MB", PRODUCE_SLICES, lambda node: kcat(node, f"-P -t large -l {lines}"))
+        if flags.only_produce:
+            return seconds
         # After a restart both sides have the same records in memory: none.
         for node in nodes:
             node.stop()
