@@ -74,7 +74,8 @@ def disk(bed: Testbed) -> None:
     with contextlib.ExitStack() as limits:
         for node in () if volumes else bed.node_ids:
             limits.enter_context(bottlenecks.write_limit(cluster.nodes[node].pid, bed.disk(node), DISK_BYTES_PER_SECOND))
-        bulk_load(bed, acks="all", is_yielding=True)
+        # Three nodes may leave no idle processor time. The flood's rate would then be that of its starved producers.
+        bulk_load(bed, acks="all", is_yielding=len(bed.node_ids) == 1)
 
 
 def link(bed: Testbed) -> None:
