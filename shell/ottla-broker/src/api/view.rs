@@ -4,45 +4,55 @@ use ottla_metadata::image::{BrokerRegistration, MetadataImage, NO_LEADER, Partit
 use ottla_protocol::ErrorCode;
 
 /// The cluster as clients of one listener see it.
-#[derive(Clone, Copy)]
 pub(super) struct ListenerView<'a> {
     pub(super) image: &'a MetadataImage,
-    pub(super) listener: &'a str,
+    /// The brokers that are not fenced and have the listener, sorted by id. They are looked up for each replica of a response.
+    reachable: Vec<&'a BrokerRegistration>,
 }
 
-impl ListenerView<'_> {
+impl<'a> ListenerView<'a> {
+    pub(super) fn new(image: &'a MetadataImage, listener: &str) -> Self {
+        let is_reachable =
+            |broker: &&BrokerRegistration| !broker.fenced && broker.endpoint(listener).is_some();
+        Self { image, reachable: image.brokers.iter().filter(is_reachable).collect() }
+    }
+
     /// The partition's leader. If clients cannot reach it, returns [`NO_LEADER`] and the error.
-    pub(super) fn leader(self, partition: &PartitionRegistration) -> (i32, ErrorCode) {
+    #[inline]
+    pub(super) fn leader(&self, partition: &PartitionRegistration) -> (i32, ErrorCode) {
+        if self.reachable(partition.leader).is_some() {
+            return (partition.leader, ErrorCode::None);
+        }
         match self.image.brokers.get(partition.leader) {
-            Some(leader) if leader.fenced => (NO_LEADER, ErrorCode::LeaderNotAvailable),
-            Some(leader) if leader.endpoint(self.listener).is_none() => {
-                (NO_LEADER, ErrorCode::ListenerNotFound)
-            }
-            Some(_) => (partition.leader, ErrorCode::None),
-            None => (NO_LEADER, ErrorCode::LeaderNotAvailable),
+            Some(leader) if !leader.fenced => (NO_LEADER, ErrorCode::ListenerNotFound),
+            _ => (NO_LEADER, ErrorCode::LeaderNotAvailable),
         }
     }
 
     /// Replicas whose broker cannot be reached or whose data directory has failed.
-    pub(super) fn offline_replicas(self, partition: &PartitionRegistration) -> Vec<i32> {
-        let has_disk = |position: usize, broker: &BrokerRegistration| {
+    #[inline]
+    pub(super) fn offline_replicas(&self, partition: &PartitionRegistration) -> Vec<i32> {
+        let mut offline = Vec::new();
+        for (position, id) in partition.replicas.iter().enumerate() {
             let directory = partition.directories.get(position);
-            directory.is_none_or(|directory| broker.has_online_dir(*directory))
-        };
-        let replicas = partition.replicas.iter().copied().enumerate();
-        let is_online = |(position, id): &(usize, i32)| {
-            self.reachable(*id).is_some_and(|broker| has_disk(*position, broker))
-        };
-        replicas.filter(|replica| !is_online(replica)).map(|(_, id)| id).collect()
+            let has_disk = |broker: &BrokerRegistration| {
+                directory.is_none_or(|directory| broker.has_online_dir(*directory))
+            };
+            if !self.reachable(*id).is_some_and(has_disk) {
+                offline.push(*id);
+            }
+        }
+        offline
     }
 
     /// The brokers in `ids` that can be reached.
-    pub(super) fn reachable_among(self, ids: &[i32]) -> Vec<i32> {
+    pub(super) fn reachable_among(&self, ids: &[i32]) -> Vec<i32> {
         ids.iter().copied().filter(|id| self.reachable(*id).is_some()).collect()
     }
 
-    fn reachable(&self, id: i32) -> Option<&BrokerRegistration> {
-        let broker = self.image.brokers.get(id)?;
-        (!broker.fenced && broker.endpoint(self.listener).is_some()).then_some(broker)
+    #[inline]
+    fn reachable(&self, id: i32) -> Option<&'a BrokerRegistration> {
+        let at = self.reachable.binary_search_by_key(&id, |broker| broker.id).ok()?;
+        Some(self.reachable[at])
     }
 }

@@ -32,11 +32,11 @@ pub(crate) async fn handle<E: Env>(
 ) -> DescribeTopicPartitionsResponse {
     let image = node.metadata.image();
     let access = RequestAccess::of(node, context, ApiKey::DescribeTopicPartitions);
-    page(ListenerView { image: &image, listener: &context.listener }, &request, access.as_deref())
+    page(&ListenerView::new(&image, &context.listener), &request, access.as_deref())
 }
 
 fn page(
-    view: ListenerView<'_>,
+    view: &ListenerView<'_>,
     request: &DescribeTopicPartitionsRequest,
     access: Option<&RequestAccess>,
 ) -> DescribeTopicPartitionsResponse {
@@ -113,7 +113,7 @@ fn failed(name: &Str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic 
 }
 
 struct ResponsePage<'a> {
-    view: ListenerView<'a>,
+    view: &'a ListenerView<'a>,
     /// Number of partitions that still fit.
     room: usize,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
@@ -173,7 +173,7 @@ impl ResponsePage<'_> {
 }
 
 fn partition_of(
-    view: ListenerView<'_>,
+    view: &ListenerView<'_>,
     partition_index: i32,
     partition: &PartitionRegistration,
 ) -> DescribeTopicPartitionsResponsePartition {

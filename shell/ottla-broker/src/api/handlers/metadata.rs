@@ -50,7 +50,7 @@ const MANY_PARTITIONS: usize = 5_000;
 /// The client's view of the cluster, and the version of its request.
 #[derive(Clone, Copy)]
 struct MetadataClient<'a> {
-    view: ListenerView<'a>,
+    view: &'a ListenerView<'a>,
     version: i16,
 }
 
@@ -92,7 +92,7 @@ pub(crate) async fn handle<E: Env>(
         node.env.begin_turn(LONG_TURN).await;
     }
     let image = settled_image(node).await;
-    let view = ListenerView { image: &image, listener: &context.listener };
+    let view = &ListenerView::new(&image, &context.listener);
     let client = MetadataClient { view, version };
     let mut topics: Vec<MetadataResponseTopic> = match &asked {
         None => {

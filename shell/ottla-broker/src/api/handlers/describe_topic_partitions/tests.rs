@@ -55,7 +55,7 @@ fn all_pages(image: &MetadataImage, names: &[String], limit: i32) -> (Vec<Row>, 
     };
     let mut rows: Vec<Row> = Vec::new();
     for pages in 1.. {
-        let answer = page(ListenerView { image, listener: "PLAINTEXT" }, &request, None);
+        let answer = page(&ListenerView::new(image, "PLAINTEXT"), &request, None);
         let partitions: usize = answer.topics.iter().map(|topic| topic.partitions.len()).sum();
         assert!(partitions <= limit.clamp(1, PARTITIONS_MAX) as usize);
         for topic in answer.topics {

@@ -55,9 +55,13 @@ fn image() -> MetadataImage {
     image
 }
 
-/// A client of the listener that broker 1 has.
-fn client(image: &MetadataImage) -> MetadataClient<'_> {
-    MetadataClient { view: ListenerView { image, listener: "PLAINTEXT" }, version: 13 }
+/// The view from the listener that broker 1 has.
+fn view(image: &MetadataImage) -> ListenerView<'_> {
+    ListenerView::new(image, "PLAINTEXT")
+}
+
+fn client<'a>(view: &'a ListenerView<'a>) -> MetadataClient<'a> {
+    MetadataClient { view, version: 13 }
 }
 
 fn asked(name: Option<&'static str>, topic_id: Uuid) -> MetadataRequestTopic {
@@ -66,7 +70,7 @@ fn asked(name: Option<&'static str>, topic_id: Uuid) -> MetadataRequestTopic {
 
 #[test]
 fn a_partition_with_a_fenced_leader_has_an_error() {
-    let topic = look_up(client(&image()), &asked(Some("t"), Uuid::ZERO), NO_REFUSALS);
+    let topic = look_up(client(&view(&image())), &asked(Some("t"), Uuid::ZERO), NO_REFUSALS);
     assert_eq!((topic.error_code, topic.topic_id), (0, ID));
     let codes: Vec<i16> = topic.partitions.iter().map(|p| p.error_code).collect();
     assert_eq!(codes, [0, ErrorCode::LeaderNotAvailable.code()]);
@@ -86,7 +90,7 @@ fn a_partition_with_a_fenced_leader_has_an_error() {
 fn a_leader_without_the_clients_listener_is_omitted() {
     let image = image();
     let ask = |listener, version| {
-        let client = MetadataClient { view: ListenerView { image: &image, listener }, version };
+        let client = MetadataClient { view: &ListenerView::new(&image, listener), version };
         look_up(client, &asked(Some("t"), Uuid::ZERO), NO_REFUSALS).partitions.swap_remove(0)
     };
     for (version, error) in [(13, ErrorCode::ListenerNotFound), (5, ErrorCode::LeaderNotAvailable)]
@@ -120,7 +124,7 @@ fn a_replica_in_a_failed_directory_is_offline() {
         ..Default::default()
     };
     image.apply(&there.into()).unwrap();
-    let topic = look_up(client(&image), &asked(Some("t"), Uuid::ZERO), NO_REFUSALS);
+    let topic = look_up(client(&view(&image)), &asked(Some("t"), Uuid::ZERO), NO_REFUSALS);
     assert_eq!(topic.partitions[2].offline_replicas, [1]);
 }
 
@@ -128,9 +132,9 @@ fn a_replica_in_a_failed_directory_is_offline() {
 fn a_topic_is_found_by_id_even_with_an_empty_name() {
     let image = image();
     for name in [None, Some("")] {
-        let found = look_up(client(&image), &asked(name, ID), NO_REFUSALS);
+        let found = look_up(client(&view(&image)), &asked(name, ID), NO_REFUSALS);
         assert_eq!((found.error_code, found.name.as_deref()), (0, Some("t")));
-        let missing = look_up(client(&image), &asked(name, Uuid::ONE), NO_REFUSALS);
+        let missing = look_up(client(&view(&image)), &asked(name, Uuid::ONE), NO_REFUSALS);
         assert_eq!(missing.error_code, ErrorCode::UnknownTopicId.code());
         assert_eq!((missing.name, missing.topic_id), (None, Uuid::ONE));
     }
@@ -140,7 +144,7 @@ fn a_topic_is_found_by_id_even_with_an_empty_name() {
 fn missing_topics_get_the_right_error() {
     let image = image();
     let code = |name, refusals: &BTreeMap<Str, Refusal>| {
-        let topic = look_up(client(&image), &asked(Some(name), Uuid::ZERO), refusals);
+        let topic = look_up(client(&view(&image)), &asked(Some(name), Uuid::ZERO), refusals);
         assert_eq!(topic.name.as_deref(), Some(name));
         ErrorCode::from_code(topic.error_code).unwrap()
     };
@@ -164,10 +168,10 @@ fn missing_topics_get_the_right_error() {
         ..Default::default()
     };
     image.apply(&stops.into()).unwrap();
-    let found = look_up(client(&image), &asked(Some("t"), Uuid::ZERO), NO_REFUSALS);
+    let found = look_up(client(&view(&image)), &asked(Some("t"), Uuid::ZERO), NO_REFUSALS);
     assert_eq!((found.partitions[0].leader_id, found.partitions[0].error_code), (1, 0));
     let refused = refused(ErrorCode::InvalidReplicationFactor);
-    let topic = look_up(client(&image), &asked(Some("x"), Uuid::ZERO), &refused);
+    let topic = look_up(client(&view(&image)), &asked(Some("x"), Uuid::ZERO), &refused);
     assert_eq!(
         topic.error_code,
         ErrorCode::LeaderNotAvailable.code(),
@@ -180,11 +184,11 @@ fn answers_can_be_encoded_in_every_version() {
     let image = image();
     for version in MetadataResponse::VERSIONS {
         let mut topics = vec![
-            look_up(client(&image), &asked(Some("t"), Uuid::ZERO), NO_REFUSALS),
-            look_up(client(&image), &asked(Some("none"), Uuid::ZERO), NO_REFUSALS),
+            look_up(client(&view(&image)), &asked(Some("t"), Uuid::ZERO), NO_REFUSALS),
+            look_up(client(&view(&image)), &asked(Some("none"), Uuid::ZERO), NO_REFUSALS),
         ];
         if version >= BY_ID {
-            topics.push(look_up(client(&image), &asked(None, Uuid::ONE), NO_REFUSALS));
+            topics.push(look_up(client(&view(&image)), &asked(None, Uuid::ONE), NO_REFUSALS));
         }
         let response = MetadataResponse {
             topics,
