@@ -6,6 +6,9 @@
 //! grows while a flood that is held back stays well below the disk's rate.
 //!
 //! A flood that is held back never shows that rate. So now and then a *probe* gives it a larger window, as TCP BBR does.
+//!
+//! A burst is no flood. Holding it back would delay it by several steps, and small appends would gain little. So the time in which
+//! the disk is idle earns a *burst allowance*, which bulk appends may use beyond the window.
 
 use std::time::Duration;
 
@@ -25,6 +28,8 @@ pub(crate) struct FloodWindow {
     probe: Option<RateProbe>,
     next_probe: MonoTime,
     probe_pause: Duration,
+    burst_allowance: u64,
+    last_step_end: MonoTime,
 }
 
 /// The state to which a probe returns if the disk has no more to give.
@@ -41,7 +46,7 @@ struct RateProbe {
 struct RateInterval {
     began: MonoTime,
     bytes: u64,
-    largest_bytes: u64,
+    writes: u64,
     /// The time in which a flood has waited for the limit.
     held_back: Duration,
     noted_at: MonoTime,
@@ -52,13 +57,34 @@ impl FloodWindow {
         FloodWindow {
             window: InFlightWindow::new(bytes_max),
             slack: 1.0,
-            disk_rate: FIRST_DISK_RATE,
+            disk_rate: CHEAP_VOLUME_RATE as f64,
             last_rates: [0.0; 2],
             interval: RateInterval::default(),
             probe: None,
             next_probe: MonoTime::default(),
             probe_pause: PROBE_PAUSE_MIN,
+            burst_allowance: 0,
+            last_step_end: MonoTime::default(),
         }
+    }
+
+    /// The bytes that bulk appends may have staged. `None` if they need no limit.
+    pub(crate) fn append_limit(&self) -> Option<u64> {
+        Some(self.window.limit()?.max(self.burst_allowance))
+    }
+
+    /// Notes a step that has taken `time` and ends `now`. Returns whether its bulk appends have exceeded the burst allowance.
+    pub(crate) fn spend_allowance(
+        &mut self,
+        now: MonoTime,
+        time: Duration,
+        bulk_bytes: u64,
+    ) -> bool {
+        let idle = now.since(std::mem::replace(&mut self.last_step_end, now)).saturating_sub(time);
+        let allowance = self.burst_allowance.saturating_add(self.disk_bytes(idle));
+        let left = allowance.min(BURST_BYTES_MAX).checked_sub(bulk_bytes);
+        self.burst_allowance = left.unwrap_or(0);
+        left.is_none()
     }
 
     /// See [`InFlightWindow::adjust`].
@@ -68,20 +94,24 @@ impl FloodWindow {
 
     /// Adjusts the window to a step that has written `bytes` at once. It grows no further than what such steps write within the
     /// target, because each attempt with one more large batch would double the wait of some small appends.
+    ///
+    /// On a disk with a long latency, no step may meet the target. A tiny window would hardly shorten the steps there, and would
+    /// cost the flood its rate. So the window keeps what the disk writes within the target.
     pub(crate) fn adjust_to_step(&mut self, bytes: u64, time: Duration, target: Duration) {
         let within_target = bytes as f64 * self.stretched(target).div_duration_f64(time);
         let may_grow = self.window.limit().is_none_or(|limit| (limit as f64) < within_target);
         self.adjust(if may_grow { bytes } else { 0 }, time, target);
+        self.window.widen(1.0, self.disk_bytes(target));
     }
 
     /// Notes that the disk has taken `bytes` of any partition. `is_held_back` says that a flood has more.
     pub(crate) fn note_progress(&mut self, now: MonoTime, bytes: u64, is_held_back: bool) {
         let interval = &mut self.interval;
         interval.bytes += bytes;
+        interval.writes += 1;
         let since_last = now.since(std::mem::replace(&mut interval.noted_at, now));
         if is_held_back && since_last < INTERVAL {
             interval.held_back += since_last;
-            interval.largest_bytes = interval.largest_bytes.max(bytes);
         }
         let time = now.since(interval.began);
         if time < INTERVAL {
@@ -89,7 +119,7 @@ impl FloodWindow {
         }
         let rate = interval.bytes as f64 / time.as_secs_f64();
         let is_limited = interval.held_back >= time / 2;
-        let largest_bytes = interval.largest_bytes;
+        let write_bytes = interval.bytes / interval.writes;
         *interval = RateInterval { began: now, noted_at: now, ..RateInterval::default() };
         let [last, second_last] = self.last_rates;
         self.last_rates = [rate, last];
@@ -103,13 +133,17 @@ impl FloodWindow {
             None if is_limited && rate.max(last) < RATE_SHARE * self.disk_rate => {
                 self.raise_slack(now, rate.max(last));
             }
-            None if is_limited && now >= self.next_probe => self.begin_probe(largest_bytes),
+            None if is_limited && now >= self.next_probe => self.begin_probe(write_bytes),
             None => self.slack = (self.slack * SLACK_DECAY).max(1.0),
         }
     }
 
+    fn disk_bytes(&self, time: Duration) -> u64 {
+        (self.disk_rate * time.as_secs_f64()) as u64
+    }
+
     fn stretched(&self, target: Duration) -> Duration {
-        target.mul_f64(self.slack).min(STRETCHED_TARGET_MAX.max(2 * target))
+        target.mul_f64(self.slack)
     }
 
     fn raise_slack(&mut self, now: MonoTime, rate: f64) {
@@ -122,11 +156,11 @@ impl FloodWindow {
         self.next_probe = now + PROBE_PAUSE_MIN;
     }
 
-    /// One batch is always admitted, so the `largest_bytes` of a write may exceed the window.
-    fn begin_probe(&mut self, largest_bytes: u64) {
+    /// One batch is always admitted, so the average `write_bytes` may exceed the window.
+    fn begin_probe(&mut self, write_bytes: u64) {
         let FloodWindow { window, slack, disk_rate, .. } = *self;
         self.probe = Some(RateProbe { window, slack, disk_rate, is_first_interval: true });
-        self.widen(PROBE_FACTOR, largest_bytes);
+        self.widen(PROBE_FACTOR, write_bytes);
     }
 
     /// After a gain, the next probe may follow at once.
@@ -149,11 +183,13 @@ impl FloodWindow {
 }
 
 /// The rate of the cheapest cloud volumes. On a slower disk, the first flood reaches the largest slack once.
-const FIRST_DISK_RATE: f64 = 125e6;
+pub(crate) const CHEAP_VOLUME_RATE: u64 = 125_000_000;
+/// A cheap cloud volume writes this much in about 30 ms.
+const BURST_BYTES_MAX: u64 = 4 << 20;
+/// A flood should get this share of the disk's rate. Second writes of small appends take some of the rest.
 const RATE_SHARE: f64 = 0.85;
 const SLACK_MAX: f64 = 8.0;
 const SLACK_DECAY: f64 = 0.875;
-const STRETCHED_TARGET_MAX: Duration = Duration::from_millis(48);
 const PROBE_FACTOR: f64 = 2.5;
 const PROBE_PAUSE_MIN: Duration = Duration::from_secs(10);
 const PROBE_PAUSE_MAX: Duration = Duration::from_secs(600);

@@ -129,18 +129,19 @@ impl IoScheduler {
         let is_shared = now < state.small_appends_until;
         let bulk_bytes = self.bulk_bytes.load(Ordering::Relaxed).min(bytes);
         state.unreported_bytes += bytes;
+        let is_flood = state.appends.spend_allowance(now, time, bulk_bytes);
+        let target = STEP_TARGET.max(state.latency.unwrap_or_default() * STEP_LATENCIES);
         if bulk_bytes > 0 {
             let is_held_back =
                 self.has_waited.swap(false, Ordering::Relaxed) || self.is_holding_back();
-            let bytes = std::mem::take(&mut state.unreported_bytes);
-            state.appends.note_progress(now, bytes, is_held_back);
+            let unreported_bytes = std::mem::take(&mut state.unreported_bytes);
+            state.appends.note_progress(now, unreported_bytes, is_held_back);
             self.bulk_bytes.fetch_sub(bulk_bytes, Ordering::Relaxed);
-            if is_shared {
-                let target = STEP_TARGET.max(state.latency.unwrap_or_default() * STEP_LATENCIES);
+            if is_shared && (is_flood || time <= target) {
                 state.appends.adjust_to_step(bytes, time, target);
             }
         }
-        let limit = if is_shared { state.appends.window.limit() } else { None };
+        let limit = if is_shared { state.appends.append_limit() } else { None };
         self.append_limit.store(limit.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 

@@ -53,13 +53,44 @@ fn a_reader_outruns_appends_that_fill_the_disk() {
 #[test]
 fn the_limit_of_bulk_appends_follows_the_time_of_their_steps() {
     let scheduler = with_small_appends();
-    for (time, expected) in [(4 * MS, 1536 << 10), (MS / 2, u64::MAX), (50 * MS, 256 << 10)] {
+    // The last growth may pass the bytes of the target by 32 KiB.
+    let table = [(4 * MS, 1536 << 10, 32 << 10), (MS / 2, u64::MAX, 0), (50 * MS, 750_000, 0)];
+    for (time, expected, excess) in table {
         for _ in 0..500 {
             scheduler.note_bulk_append(1 << 20);
             scheduler.note_step(START, 1 << 20, time);
         }
-        assert_eq!(scheduler.append_limit(), expected);
+        let limit = scheduler.append_limit();
+        assert!((expected..=expected + excess).contains(&limit), "{limit} for {time:?}");
     }
+}
+
+#[test]
+fn bursts_with_pauses_pass_whole_and_a_flood_does_not() {
+    for (pause, expected) in [(70 * MS, 4 << 20), (MS, 750_000)] {
+        let scheduler = with_small_appends();
+        let mut now = START;
+        for _ in 0..5 {
+            now = now + 25 * MS;
+            scheduler.note_bulk_append(3 << 20);
+            scheduler.note_step(now, 3 << 20, 25 * MS);
+            now = now + pause;
+            scheduler.note_step(now, 4096, MS);
+        }
+        assert_eq!(scheduler.append_limit(), expected, "pauses of {pause:?}");
+    }
+}
+
+#[test]
+fn a_long_latency_does_not_shrink_the_limit_of_bulk_appends() {
+    let scheduler = IoScheduler::new();
+    scheduler.note_small_append();
+    scheduler.note_write(START, 4 * MS);
+    for _ in 0..100 {
+        scheduler.note_bulk_append(1 << 20);
+        scheduler.note_step(START, 1 << 20, 30 * MS);
+    }
+    assert_eq!(scheduler.append_limit(), 3_000_000);
 }
 
 #[test]

@@ -2,10 +2,15 @@
 //!
 //! Slow writes of the write-ahead log begin the scarcity. Quick writes must not end it, because writing once makes them quick, and
 //! the two ways would alternate. It ends when the load has fallen to a rate that the disk is known to bear twice.
+//!
+//! A stall of the disk begins a scarcity too, and shows a rate that is far too low. A modest load would then wait for large steps
+//! for ever. So it also ends for a load that the cheapest cloud volume bears twice, but four times later after each relapse.
 
 use std::time::Duration;
 
 use ottla_env::MonoTime;
+
+use crate::disk::flood_window::CHEAP_VOLUME_RATE;
 
 /// What the WAL writer has learned about its disk. Rates are bytes of entries in a second.
 #[derive(Debug, Default)]
@@ -25,6 +30,8 @@ pub(super) struct BandwidthWatch {
     calm_intervals: u32,
     /// When the last scarcity ended while the load went on.
     relieved_at: Option<MonoTime>,
+    /// The scarcities in a row that have returned within [`RELAPSE_TIME`].
+    relapses: u32,
     /// See [`crate::DataDirOptions::scarcity_period_bytes`].
     period_bytes: Option<u64>,
 }
@@ -63,6 +70,9 @@ impl BandwidthWatch {
         }
         if self.relieved_at.is_some_and(|relieved| now.since(relieved) < RELAPSE_TIME) {
             self.bearable_rate /= 2;
+            self.relapses += 1;
+        } else {
+            self.relapses = 0;
         }
         // If the log had the disk for itself, half of its rate is left once the segments are written too.
         self.bearable_rate = self.bearable_rate.max(rate(self.slow_bytes, self.slow_time) * 2 / 5);
@@ -89,11 +99,12 @@ impl BandwidthWatch {
         if !self.is_scarce {
             // With the margin, a steady load returns to two writes after a mere stall of the disk.
             self.bearable_rate = self.bearable_rate.max(logged_rate + logged_rate / 16);
-        } else if load > self.bearable_rate {
+        } else if load > self.bearable_rate.max(CHEAP_VOLUME_RATE / 2) {
             self.calm_intervals = 0;
         } else {
             self.calm_intervals += 1;
-            if self.calm_intervals >= CALM_INTERVALS {
+            let relapses = if load > self.bearable_rate { self.relapses } else { 0 };
+            if self.calm_intervals >= CALM_INTERVALS.saturating_mul(4u32.saturating_pow(relapses)) {
                 self.is_scarce = false;
                 self.relieved_at = (load > self.bearable_rate / 2).then_some(now);
             }

@@ -47,6 +47,16 @@ fn a_disk_that_stays_slower_is_tried_once() {
 }
 
 #[test]
+fn two_writes_return_for_a_modest_load_that_began_with_a_stall() {
+    assert_eq!(changes(&[(1, 30, 30), (60, 30, 130)]), [0, 4]);
+}
+
+#[test]
+fn two_writes_are_tried_ever_more_rarely_on_a_slow_disk() {
+    assert_eq!(changes(&[(1000, 25, 30)]), [0, 4, 4, 20, 20, 84, 84, 340, 340]);
+}
+
+#[test]
 fn a_quick_disk_keeps_its_threshold_under_a_flood() {
     assert!(changes(&[(10, 900, 1000)]).is_empty());
 }
