@@ -39,7 +39,9 @@ pub(super) struct Admission {
     bulk_appends: Mutex<VecDeque<(u64, u64)>>,
     /// The number of appends that were held back for the disk, and have not called [`Wal::wait_for_space`] yet.
     yielded: AtomicU64,
-    /// Wakes the first append that waits for the disk to catch up. That append then wakes the next one.
+    /// The appends that wait for the disk to catch up, in order. The first one holds the lock.
+    queue: tokio::sync::Mutex<()>,
+    /// Wakes the first append of `queue`.
     turn: Notify,
     /// Wakes all other appends that were refused as busy.
     pub(super) space_freed: Notify,
@@ -61,6 +63,7 @@ impl Admission {
             ahead_bytes: (GROUPS_AHEAD * options.group_bytes) as u64,
             bulk_appends: Mutex::default(),
             yielded: AtomicU64::new(0),
+            queue: tokio::sync::Mutex::new(()),
             turn: Notify::new(),
             space_freed: Notify::new(),
             was_busy: AtomicBool::new(false),
@@ -164,7 +167,7 @@ impl<E: Env> Wal<E> {
         let less = |count: u64| count.checked_sub(1);
         let yielded = &self.admission.yielded;
         if yielded.fetch_update(Ordering::SeqCst, Ordering::SeqCst, less).is_ok() {
-            self.wait_for_writeback_room().await;
+            self.wait_for_writeback_progress().await;
             return self.wait_turn().await;
         }
         self.busy();
@@ -172,15 +175,16 @@ impl<E: Env> Wal<E> {
     }
 
     /// Waits until the disk has caught up. Wakes one waiting append at a time, in order: if all retried at once, most
-    /// would be refused again.
+    /// would be refused again. An append that is woken too early stays first, or its predecessor could pass it again and again.
     async fn wait_turn(&self) {
         // This comes before the first check, so that either the check sees the end of a step, or the writer sees this append.
         let _waiting = self.scheduler.hold_back();
+        self.kick();
+        let _first = self.admission.queue.lock().await;
         while self.holds_back() && self.check().is_ok() && !self.trouble.lasts() {
             self.kick();
             self.admission.turn.notified().await;
         }
-        self.admission.wake_next();
     }
 
     /// Whether so many bytes wait for the disk that large appends of clients must wait.

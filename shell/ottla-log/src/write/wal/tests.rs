@@ -1,8 +1,11 @@
 //! Tests the encoding of WAL groups and entries: exact bytes, round trips, and damaged input. Also tests the admission of appends.
 
 use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_env::MonoTime;
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::Uuid;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
@@ -89,6 +92,29 @@ fn a_log_without_room_that_has_ended_is_not_busy() {
         end(&wal);
         assert!(matches!(wal.admit(100, false), Err(StageError::Failed(_))));
     }
+}
+
+#[test]
+fn a_held_back_append_keeps_its_place_if_it_is_woken_too_early() {
+    let sim = Sim::new(1);
+    let env = SimEnv::clone(&sim.node("n"));
+    let wal = Wal::new(env, &DataDirOptions::new("/data"), EPOCH_ID, 0);
+    wal.scheduler.note_small_append();
+    wal.scheduler.note_step(MonoTime(1), 100, Duration::ZERO);
+    wal.note_bulk_append(1 << 20, 1);
+    let [mut first, mut second] = [(); 2].map(|()| {
+        assert_eq!(wal.admit(1 << 20, true), Err(StageError::Busy));
+        Box::pin(wal.wait_for_space())
+    });
+    let context = &mut Context::from_waker(Waker::noop());
+    assert!(first.as_mut().poll(context).is_pending());
+    wal.admission.wake_next();
+    assert!(second.as_mut().poll(context).is_pending());
+    assert!(first.as_mut().poll(context).is_pending());
+    wal.note_durable(1);
+    assert!(second.as_mut().poll(context).is_pending());
+    assert!(first.as_mut().poll(context).is_ready());
+    assert!(second.as_mut().poll(context).is_ready());
 }
 
 #[test]

@@ -104,16 +104,11 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// Waits until the queue has room, but not for ranges that others add meanwhile.
-    pub(super) async fn wait_for_writeback_room(&self) {
-        let queue = &self.writeback;
-        let queued = queue.queued.load(Ordering::SeqCst);
-        loop {
-            let progress = self.admission.space_freed.notified();
-            let has_room = !queue.is_full() || queue.started.load(Ordering::SeqCst) >= queued;
-            if has_room || self.check_open().is_err() {
-                return;
-            }
+    /// If the queue is full, waits until its next range begins. That may already be enough for the caller's partition, while it
+    /// takes a volume 0.4 s to empty the queue.
+    pub(super) async fn wait_for_writeback_progress(&self) {
+        let progress = self.admission.space_freed.notified();
+        if self.writeback.is_full() && self.check_open().is_ok() {
             progress.await;
         }
     }
@@ -239,7 +234,31 @@ const CONGESTION_MEMORY: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use ottla_env::sim::{Sim, SimEnv};
+    use ottla_protocol::Uuid;
+
+    use super::super::group::WalEpochId;
     use super::*;
+    use crate::options::DataDirOptions;
+
+    #[test]
+    fn an_append_that_the_largest_backlog_holds_back_waits_for_one_range() {
+        let sim = Sim::new(1);
+        let epoch_id = WalEpochId { directory: Uuid::ONE, epoch: 1 };
+        let wal = Wal::new(SimEnv::clone(&sim.node("n")), &DataDirOptions::new("/d"), epoch_id, 0);
+        wal.writeback.queued.store(BACKLOG_BYTES_MAX, Ordering::SeqCst);
+        wal.writeback.state.lock().ranges.push_back((Weak::new(), 0..1 << 20));
+        assert!(wal.admit_unsynced(WritebackMark::default()).is_err());
+        let mut space = pin!(wal.wait_for_space());
+        let context = &mut Context::from_waker(Waker::noop());
+        assert!(space.as_mut().poll(context).is_pending());
+        wal.next_writeback();
+        assert!(space.poll(context).is_ready());
+        assert_eq!(wal.admit_unsynced(WritebackMark::default()), Ok(()));
+    }
 
     #[test]
     fn a_backlog_holds_back_the_partitions_that_cause_it_and_a_far_larger_one_all() {
