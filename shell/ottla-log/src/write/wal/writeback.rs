@@ -64,10 +64,14 @@ impl<F> WritebackQueue<F> {
     /// Whether a partition must wait. Otherwise a flood would fill the page cache, and the next checkpoint would take minutes.
     ///
     /// Any partition has a range in the queue now and then, so it floods only if it has two. A flood over very many partitions
-    /// has no such partition, and so there is a second limit for all.
+    /// has no such partition, and so there is a second limit for those with one range. A modest partition waits only at a
+    /// third one, because one sync of a checkpoint can stop the worker for long enough to reach the second.
     pub(super) fn holds_back(&self, mark: WritebackMark) -> bool {
-        let floods = mark.second_last > self.started.load(Ordering::SeqCst);
-        floods && self.is_full() || self.backlog() >= BACKLOG_BYTES_MAX
+        let started = self.started.load(Ordering::SeqCst);
+        if mark.second_last > started {
+            return self.is_full();
+        }
+        self.backlog() >= if mark.last > started { WIDE_BACKLOG_BYTES } else { BACKLOG_BYTES_MAX }
     }
 }
 
@@ -223,7 +227,8 @@ impl<E: Env> StartedPiece<E> {
 
 const BACKLOG_BYTES_MIN: u64 = 4 << 20;
 const BACKLOG_BYTES: u64 = 16 << 20;
-const BACKLOG_BYTES_MAX: u64 = 48 << 20;
+const WIDE_BACKLOG_BYTES: u64 = 48 << 20;
+const BACKLOG_BYTES_MAX: u64 = 128 << 20;
 const RANGES_MAX: usize = 256;
 const PIECE_BYTES_MIN: u64 = 256 << 10;
 /// A piece may spend this long in the disk.
@@ -263,8 +268,16 @@ mod tests {
     #[test]
     fn a_backlog_holds_back_the_partitions_that_cause_it_and_a_far_larger_one_all() {
         let queue = WritebackQueue::<()>::new(PathBuf::new());
-        let marks = [0, 1 << 20].map(|second_last| WritebackMark { last: 2 << 20, second_last });
-        for (mib, expected) in [(2, [false, false]), (16, [false, true]), (48, [true, true])] {
+        let marks = [(0, 0), (0, 1), (1, 2)].map(|(second_last, last)| WritebackMark {
+            last: last << 20,
+            second_last: second_last << 20,
+        });
+        for (mib, expected) in [
+            (2, [false, false, false]),
+            (16, [false, false, true]),
+            (48, [false, true, true]),
+            (128, [true, true, true]),
+        ] {
             queue.queued.store(mib << 20, Ordering::SeqCst);
             assert_eq!(marks.map(|mark| queue.holds_back(mark)), expected, "{mib} MiB");
         }
