@@ -349,9 +349,10 @@ impl<E: Env> Flusher<E> {
     async fn checkpoint_for_cleaner(&mut self) -> Result<(), Halt> {
         self.volume.cleaner.is_waiting.store(false, Ordering::Release);
         let began = self.volume.env.now();
+        let is_limited = self.volume.wal.scheduler.is_limiting(began);
         let done = self.checkpoint(false).await;
         let now = self.volume.env.now();
-        self.cleaner_turn = now + TICK.max(now.since(began) * CLEANER_PAUSE_FACTOR);
+        self.cleaner_turn = now + cleaner_pause(now.since(began), is_limited);
         done
     }
 
@@ -548,4 +549,22 @@ pub(crate) fn write_checkpoint<E: Env>(volume: &Volume<E>, bytes: &[u8]) -> Resu
         return written.map_err(DiskError::at("replace", &path));
     }
     crate::disk::second_copy::replace(volume.env.disk(), &path, bytes)
+}
+
+/// The pause after a checkpoint for the cleaner. While background I/O `is_limited`, a checkpoint mostly waits for the cleaner's own
+/// turns, so its duration says little about its cost.
+fn cleaner_pause(checkpoint_time: Duration, is_limited: bool) -> Duration {
+    TICK.max(checkpoint_time * if is_limited { 1 } else { CLEANER_PAUSE_FACTOR })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_that_was_slowed_on_purpose_does_not_stop_the_cleaner_for_long() {
+        let time = Duration::from_secs(2);
+        let pauses = [true, false].map(|is_limited| cleaner_pause(time, is_limited));
+        assert_eq!(pauses, [time, time * CLEANER_PAUSE_FACTOR]);
+    }
 }
