@@ -49,12 +49,9 @@ impl<E: Env> Wal<E> {
         }
     }
 
-    /// Fills a new file. Beside small appends on a slow disk, the zeroes are background I/O. A large file uses up a cloud volume's
-    /// allowance for bursts, so appends would otherwise wait behind the whole of the flusher's next pass.
+    /// Fills a new file. On a disk that other work fills, the zeroes take turns with that work.
     fn write_zeroes(&self, file: &impl File, bytes: u64) -> io::Result<()> {
-        let now = self.env.now();
-        let is_large = bytes > SHORT_FILE_BYTES && self.scheduler.piece_bytes(now).is_some();
-        if self.flush == FlushMode::None || !(is_large || self.scheduler.is_limiting(now)) {
+        if self.flush == FlushMode::None || !self.scheduler.is_limiting(self.env.now()) {
             return file.allocate(bytes);
         }
         file.reserve(bytes)?;
@@ -73,5 +70,4 @@ impl<E: Env> Wal<E> {
 }
 
 const PIECE_BYTES_MAX: u64 = 1 << 20;
-const SHORT_FILE_BYTES: u64 = 16 << 20;
 const SLOW_ZEROING: Duration = Duration::from_millis(250);
