@@ -53,6 +53,16 @@ impl Written {
         }
     }
 
+    /// Uses up the allowance for bursts that the idle disk has earned.
+    fn begin_flood(&self) {
+        let log = self.dir.create_partition(&id("burst", 3, 0), LogConfig::default()).unwrap();
+        let large = batch(&[&vec![7; 900_000]], 1000);
+        for _ in 0..6 {
+            let lsn = log.append(large.clone(), &AppendOptions::client(0, 1000)).unwrap().lsn;
+            self.sim.block_on(self.dir.wait_durable(lsn)).unwrap();
+        }
+    }
+
     /// Length of the first segment's file.
     fn file_bytes(&self) -> u64 {
         self.env.disk().metadata(Path::new(SEGMENT)).unwrap().len
@@ -160,7 +170,7 @@ fn a_flood_waits_outside_the_log_while_there_are_small_appends() {
     for (has_small_appends, expected) in [(false, 8), (true, 1)] {
         let at = written();
         let import = at.dir.create_partition(&id("import", 2, 0), LogConfig::default()).unwrap();
-        at.sim.block_on(at.dir.wait_durable(at.dir.staged())).unwrap();
+        at.begin_flood();
         if has_small_appends {
             at.append(10);
         }
@@ -178,6 +188,7 @@ fn a_flood_waits_outside_the_log_while_there_are_small_appends() {
 #[test]
 fn bulk_appends_may_stage_as_much_as_all_others() {
     let at = written();
+    at.begin_flood();
     at.append(10);
     let options = AppendOptions::client(0, 1000);
     for partition in 0..30 {
