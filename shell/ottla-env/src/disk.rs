@@ -329,7 +329,7 @@ pub trait File: Send + Sync + 'static {
     /// # Errors
     /// Those of fallocate(2), `StorageFull` among them.
     fn allocate(&self, len: u64) -> io::Result<()>;
-    /// Reserves `len` bytes of disk space that are never read or written.
+    /// Like [`File::allocate`], but it need not write the zeroes. The first sync of each part of the file is then slower.
     ///
     /// # Errors
     /// Those of fallocate(2), `StorageFull` among them.

@@ -15,6 +15,7 @@ mod halt;
 mod pass;
 mod retention;
 mod schedule;
+mod spare;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,10 +25,11 @@ use ottla_env::{Disk, Env, File, MonoTime, OpenOptions};
 use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 
-use self::checkpoint_timer::CheckpointTimer;
+use self::checkpoint_timer::{CheckpointTimer, cleaner_pause};
 use self::halt::{flush_with, may_continue, or_halt};
 use self::pass::FlushPass;
 pub(crate) use self::retention::{expire_producers, run_retention};
+use self::spare::ZEROING_TICK;
 use crate::disk::trouble::DiskTask;
 use crate::disk::unsynced::{SyncWork, Unsynced};
 use crate::error::DiskError;
@@ -39,7 +41,7 @@ use crate::upkeep::removal::{free_space, remove_deleted_folders};
 use crate::volume::Volume;
 use crate::write::checkpoint::{Builder, CheckpointHeader, FILE_NAME};
 use crate::write::space::{Needs, Space};
-use crate::write::wal::WalEpochId;
+use crate::write::wal::{UnfinishedSpare, WalEpochId};
 
 /// Longest pause between two checks for work.
 const TICK: Duration = Duration::from_secs(1);
@@ -49,10 +51,6 @@ const CLOSE_TRIES: usize = 12;
 
 /// Age at which entries are flushed while the disk is short of space.
 const SHORT_FLUSH_MS: u64 = 1_000;
-
-/// Checkpoints that only the log cleaner needs are spaced by this multiple of the last checkpoint's duration, and by at least
-/// [`TICK`].
-const CLEANER_PAUSE_FACTOR: u32 = 20;
 
 /// Why a pass stopped early.
 #[derive(Debug)]
@@ -76,6 +74,7 @@ pub(crate) struct Flusher<E: Env> {
     registry: Arc<LogRegistry<E>>,
     epoch_id: WalEpochId,
     space: Space,
+    spare: Option<UnfinishedSpare<E>>,
     /// Changed files and folders that belong to no partition, and that the next checkpoint must sync.
     written: Unsynced,
     /// Partitions with batches in memory.
@@ -131,6 +130,7 @@ impl<E: Env> Flusher<E> {
             trimmed: None,
             has_expired_files: false,
             space,
+            spare: None,
             volume,
             registry,
             epoch_id,
@@ -158,12 +158,7 @@ impl<E: Env> Flusher<E> {
             free_space(&self.volume);
             // Update the pacer, so that it learns the normal duration of a write even while no background work runs.
             drop(self.volume.pacer());
-            if !self.space.is_short()
-                && wal.wants_spare()
-                && !wal.prefers_checkpoint(self.checkpoint_time)
-            {
-                self.wait_for_disk(|volume| volume.wal.prepare()).await;
-            }
+            self.prepare_spare().await;
             if self.needs_buffers() {
                 // Free buffers that are already flushed first. That may postpone the next flush, which then makes larger writes.
                 self.evict(wal.flushed(), self.volume.options.buffer_budget_bytes / 2);
@@ -180,10 +175,11 @@ impl<E: Env> Flusher<E> {
             let done = match self.due() {
                 DueWork::Nothing => {
                     livelock.reset();
+                    let tick = if self.spare.is_some() { ZEROING_TICK } else { TICK };
                     tokio::select! {
                         biased;
                         () = wal.flush_wanted.notified() => {}
-                        () = self.volume.env.sleep(TICK) => wal.kick_if_behind(),
+                        () = self.volume.env.sleep(tick) => wal.kick_if_behind(),
                     }
                     self.free_idle_memory();
                     self.retention();
@@ -196,6 +192,7 @@ impl<E: Env> Flusher<E> {
                 }
                 DueWork::Checkpoint => self.checkpoint(false).await,
                 DueWork::Close => {
+                    self.remove_spare();
                     self.close().await;
                     return wal.close();
                 }
@@ -227,9 +224,9 @@ impl<E: Env> Flusher<E> {
         if needs_files && since_checkpoint > 0 {
             return DueWork::Checkpoint;
         }
-        if since_checkpoint > options.checkpoint_bytes
-            || since_checkpoint > 0 && wal.prefers_checkpoint(self.checkpoint_time)
-        {
+        let wants_checkpoint = since_checkpoint > options.checkpoint_bytes
+            || since_checkpoint > 0 && wal.prefers_checkpoint(self.checkpoint_time);
+        if wants_checkpoint && self.spare.is_none() {
             return DueWork::FlushAndCheckpoint;
         }
         let unflushed = next.saturating_sub(wal.flushed());
@@ -267,6 +264,7 @@ impl<E: Env> Flusher<E> {
             return DueWork::Flush;
         }
         let is_checkpoint_due = since_checkpoint > 0
+            && self.spare.is_none()
             && self.checkpoint_timer.is_worth_writing(now, since_checkpoint)
             && self.checkpoint_timer.is_due(now, || self.is_idle());
         if is_checkpoint_due { DueWork::FlushAndCheckpoint } else { DueWork::Nothing }
@@ -316,6 +314,7 @@ impl<E: Env> Flusher<E> {
 
     /// Writes all batches to segments, syncs them, replaces the checkpoint, then frees files of the write-ahead log.
     pub(crate) async fn checkpoint(&mut self, clean: bool) -> Result<(), Halt> {
+        self.finish_spare().await;
         let began = self.volume.env.now();
         self.has_expired_files = false;
         let settled = self.begin_pass().await?;
@@ -352,7 +351,8 @@ impl<E: Env> Flusher<E> {
         let is_limited = self.volume.wal.scheduler.is_limiting(began);
         let done = self.checkpoint(false).await;
         let now = self.volume.env.now();
-        self.cleaner_turn = now + cleaner_pause(now.since(began), is_limited);
+        let pause = cleaner_pause(now.since(began), self.registry.count(), is_limited);
+        self.cleaner_turn = now + pause.max(TICK);
         done
     }
 
@@ -489,12 +489,13 @@ impl<E: Env> Flusher<E> {
 
     /// Measures the free space, and sets how much clients may append. Deletes the reserve file if a write found the disk full.
     fn check_space(&mut self) {
+        if self.volume.wal.trouble.take_wants_room() {
+            self.space.remove_reserve(self.volume.env.disk());
+            self.volume.wal.shed_files();
+            self.remove_spare();
+        }
         let wal = &self.volume.wal;
         let disk = self.volume.env.disk();
-        if wal.trouble.take_wants_room() {
-            self.space.remove_reserve(disk);
-            wal.shed_files();
-        }
         if wal.is_stalled() {
             // Close some files, because the write-ahead log may be stalled for lack of file descriptors.
             self.volume.handles.close_idle();
@@ -549,22 +550,4 @@ pub(crate) fn write_checkpoint<E: Env>(volume: &Volume<E>, bytes: &[u8]) -> Resu
         return written.map_err(DiskError::at("replace", &path));
     }
     crate::disk::second_copy::replace(volume.env.disk(), &path, bytes)
-}
-
-/// The pause after a checkpoint for the cleaner. While background I/O `is_limited`, a checkpoint mostly waits for the cleaner's own
-/// turns, so its duration says little about its cost.
-fn cleaner_pause(checkpoint_time: Duration, is_limited: bool) -> Duration {
-    TICK.max(checkpoint_time * if is_limited { 1 } else { CLEANER_PAUSE_FACTOR })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_checkpoint_that_was_slowed_on_purpose_does_not_stop_the_cleaner_for_long() {
-        let time = Duration::from_secs(2);
-        let pauses = [true, false].map(|is_limited| cleaner_pause(time, is_limited));
-        assert_eq!(pauses, [time, time * CLEANER_PAUSE_FACTOR]);
-    }
 }

@@ -435,7 +435,10 @@ fn a_power_cut_at_any_moment_keeps_records_in_both_places() {
 fn a_power_cut_at_any_moment_keeps_records_while_the_way_of_writing_changes() {
     let changing = script(17, FlushMode::Wal, CHANGING);
     let steady = script(17, FlushMode::Wal, DiskWay { scarcity_period_bytes: None, ..CHANGING });
-    assert!(changing.recording.len() > steady.recording.len(), "more segments are synced");
+    let syncs = |Script { recording, .. }: &Script| {
+        (0..recording.len()).filter(|at| recording.effect(*at).starts_with("sync file")).count()
+    };
+    assert!(syncs(&changing) > syncs(&steady), "more segments are synced");
     cut_power_everywhere(&changing);
 }
 

@@ -84,6 +84,27 @@ fn a_flush_is_spread_over_time() {
     assert!(at.file_bytes() > 40_000_000, "{} bytes are flushed", at.file_bytes());
 }
 
+/// Goal: beside small appends, the zeroes of the next write-ahead file come in single pieces, and are complete when it is needed.
+#[test]
+fn the_zeroes_of_a_write_ahead_file_are_spread_over_time() {
+    let at = written();
+    let recording = at.sim.disk("n").record();
+    let mut pieces = Vec::new();
+    for _ in 0..1100 {
+        let before = recording.len();
+        at.sim.advance(Duration::from_millis(1));
+        at.append(20_000);
+        let effects = (before..recording.len()).map(|index| recording.effect(index));
+        pieces.push(effects.filter(|effect| effect.ends_with(", 1048576 bytes")).count());
+    }
+    assert_eq!(pieces.iter().sum::<usize>(), 16 + 64);
+    // The pieces that become due during a flush pass are written together after it.
+    assert!(pieces.iter().filter(|count| **count == 1).count() >= 60, "{pieces:?}");
+    let files = at.env.disk().read_dir(Path::new("/data/wal")).unwrap();
+    let names = files.iter().filter(|entry| entry.name.ends_with(".wal"));
+    assert_eq!(names.count(), 3, "the writer has made no file of its own");
+}
+
 /// Goal: a flush that is written in several pieces also works if a piece ends at skipped offsets, which a follower of a compacted
 /// topic has.
 #[test]

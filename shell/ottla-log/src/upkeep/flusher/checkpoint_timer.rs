@@ -84,9 +84,35 @@ impl CheckpointTimer {
     }
 }
 
+/// The pause after a checkpoint that only the log cleaner needed.
+///
+/// While background I/O `is_limited`, a checkpoint mostly waits for the cleaner's own turns, so its duration overstates its cost.
+/// The pause then follows the number of partitions, each of which may need a sync.
+pub(super) fn cleaner_pause(time: Duration, partitions: usize, is_limited: bool) -> Duration {
+    let longest = time * CLEANER_PAUSE_FACTOR;
+    let by_count = CLEANER_PAUSE_PER_PARTITION * u32::try_from(partitions).unwrap_or(u32::MAX);
+    if is_limited { by_count.clamp(time, longest) } else { longest }
+}
+
+/// Checkpoints for the cleaner are spaced by this multiple of their duration.
+const CLEANER_PAUSE_FACTOR: u32 = 20;
+/// That factor times the cost of a sync on a cloud volume, which is about three of its 3,000 operations a second.
+const CLEANER_PAUSE_PER_PARTITION: Duration = Duration::from_millis(20);
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_checkpoint_that_was_slowed_on_purpose_stops_the_cleaner_only_as_long_as_its_cost_demands()
+    {
+        // Each row: the partitions, whether background I/O is limited, and the seconds of the pause after a checkpoint of 2 s.
+        let table = [(16, true, 2), (500, true, 10), (5_000, true, 40), (16, false, 40)];
+        for (partitions, is_limited, seconds) in table {
+            let pause = cleaner_pause(Duration::from_secs(2), partitions, is_limited);
+            assert_eq!(pause, Duration::from_secs(seconds), "{partitions} partitions");
+        }
+    }
 
     #[test]
     fn a_large_checkpoint_waits_for_as_many_new_bytes_or_for_the_longest_pause() {

@@ -24,10 +24,12 @@ const FIRST_PARTS: u64 = 16;
 const GROWTH: u64 = 4;
 /// One file is being written, one is left during a checkpoint, and one is freed by it.
 const RECYCLED_FILES_MIN: u64 = 3;
+/// A log that has grown to this many files of the full size counts as busy.
+const BUSY_FILES: u64 = 2;
 /// Name of a file that is prepared for later.
 pub(crate) const SPARE: &str = "spare";
 /// Alignment that `O_DIRECT` writes need.
-const ALIGNMENT: u64 = 4096;
+pub(super) const ALIGNMENT: u64 = 4096;
 
 /// Name of the file whose first WAL group begins at `start_lsn`.
 pub(crate) fn file_name(start_lsn: u64) -> String {
@@ -92,6 +94,7 @@ pub(crate) struct WalFiles<D: Disk> {
     unsynced: Vec<UnsyncedFile<D::File>>,
     free: Vec<FreeFile>,
     newest: Option<NewestWriter>,
+    written_bytes: u64,
     /// A write that finds no file makes a short one, because a spare is on its way or the disk is slow.
     pub(super) prefers_short: bool,
 }
@@ -117,6 +120,7 @@ impl<D: Disk> WalFiles<D> {
             unsynced: Vec::new(),
             free: Vec::new(),
             newest: None,
+            written_bytes: 0,
             prefers_short: false,
         }
     }
@@ -161,6 +165,16 @@ impl<D: Disk> WalFiles<D> {
         self.used_bytes() + self.free.iter().map(|file| file.bytes).sum::<u64>()
     }
 
+    /// The size of all WAL groups that were written.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.written_bytes
+    }
+
+    /// The unused part of the current file.
+    pub(crate) fn room_bytes(&self) -> u64 {
+        self.current.as_ref().map_or(0, |current| current.bytes - current.position)
+    }
+
     /// Removes the recycled files.
     pub(crate) fn shed(&mut self) {
         for file in self.free.drain(..) {
@@ -177,6 +191,7 @@ impl<D: Disk> WalFiles<D> {
         let written = current.file.write_all_at(group, current.position);
         written.map_err(DiskError::at("write", &current.path))?;
         current.position += length;
+        self.written_bytes += length;
         if self.flush == FlushMode::None
             && !self.unsynced.last().is_some_and(|last| Arc::ptr_eq(&last.file, &current.file))
         {
@@ -195,8 +210,7 @@ impl<D: Disk> WalFiles<D> {
     /// Whether less than one file of room is left, although the log is large enough to live on recycled files.
     pub(crate) fn wants_recycling(&self) -> bool {
         let free: u64 = self.free.iter().map(|file| file.bytes).sum();
-        let left = self.current.as_ref().map_or(0, |current| current.bytes - current.position);
-        free + left < self.file_bytes
+        free + self.room_bytes() < self.file_bytes
             && !self.full.is_empty()
             && self.total_bytes() >= RECYCLED_FILES_MIN * self.file_bytes
     }
@@ -240,11 +254,14 @@ impl<D: Disk> WalFiles<D> {
         if frees_all && let Some(newest) = &mut self.newest {
             newest.withdraw(&self.disk, &self.folder)?;
         }
+        // Do not reuse files that are much smaller than new ones, because the log would have to switch files more often. A busy log
+        // keeps no short file at all: the second half of one is used up before the zeroes of a whole spare file can be written.
+        let is_busy = self.total_bytes() >= BUSY_FILES * self.file_bytes;
+        let bytes_min = if is_busy { self.next_bytes } else { self.next_bytes / GROWTH };
         while let Some(FullFile { path, bytes, .. }) =
             self.full.front().filter(|full| full.end_lsn <= lsn)
         {
-            // Do not reuse files that are much smaller than new ones, because the log would have to switch files more often.
-            let is_usual = bytes * GROWTH >= self.next_bytes && *bytes <= self.file_bytes;
+            let is_usual = (bytes_min..=self.file_bytes).contains(bytes);
             if is_usual && self.free.len() < self.free_max {
                 self.free.push(FreeFile { path: path.clone(), bytes: *bytes });
             } else {
@@ -334,33 +351,40 @@ impl<D: Disk> WalFiles<D> {
 
 /// Makes a file of `bytes` zeroes, so that later writes do not change its metadata. After an error it removes the file,
 /// so the call may be repeated even if a sync failed.
+///
+/// With `flush=none` the space is only reserved. No append waits for a sync of the file then, but all would wait while the zeroes fill
+/// the disk's queue.
 pub(crate) fn allocate<D: Disk>(
     disk: &D,
     path: &Path,
     bytes: u64,
     flush: FlushMode,
 ) -> Result<(), DiskError> {
-    allocate_with(disk, path, flush, |file| file.allocate(bytes))
+    let fill = |file: &D::File| {
+        if flush == FlushMode::Wal { file.allocate(bytes) } else { file.reserve(bytes) }?;
+        file.sync_all()
+    };
+    create(disk, path, flush, fill).map(drop)
 }
 
-/// Like [`allocate`], but `fill` writes the zeroes.
-pub(crate) fn allocate_with<D: Disk>(
+/// Creates an empty file and calls `fill`. After an error it removes the file.
+pub(super) fn create<D: Disk>(
     disk: &D,
     path: &Path,
     flush: FlushMode,
     fill: impl FnOnce(&D::File) -> std::io::Result<()>,
-) -> Result<(), DiskError> {
+) -> Result<D::File, DiskError> {
     // Bypass the page cache. Otherwise the sync would send the whole file to the disk at once, and acknowledgements would have to
     // wait for it.
     let direct = flush == FlushMode::Wal;
     let options = OpenOptions { truncate: true, direct, ..OpenOptions::read_write_create() };
     let file = disk.open(path, &options).map_err(DiskError::at("create", path))?;
-    let made = fill(&file).and_then(|()| file.sync_all());
-    made.map_err(|error| {
+    if let Err(error) = fill(&file) {
         drop(file);
         let _gone = disk.remove_file(path);
-        DiskError::at("allocate", path)(error)
-    })
+        return Err(DiskError::at("allocate", path)(error));
+    }
+    Ok(file)
 }
 
 #[cfg(test)]

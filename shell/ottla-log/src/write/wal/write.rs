@@ -54,9 +54,10 @@ pub(super) struct WriterSignals {
 #[derive(Default)]
 pub(super) struct FileFacts {
     pub(super) total_bytes: AtomicU64,
+    pub(super) written_bytes: AtomicU64,
     pub(super) wants_spare: AtomicBool,
     pub(super) wants_recycling: AtomicBool,
-    /// How long the preparation of the last spare file took.
+    /// How long the zeroes of the last spare file have waited for the disk.
     pub(super) zeroing_ms: AtomicU64,
 }
 
@@ -277,6 +278,7 @@ impl<E: Env> Wal<E> {
     pub(super) fn note_files(&self, files: &WalFiles<E::Disk>) {
         self.admission.set_used_bytes(files.used_bytes());
         self.file_facts.total_bytes.store(files.total_bytes(), Ordering::Relaxed);
+        self.file_facts.written_bytes.store(files.written_bytes(), Ordering::Relaxed);
         self.file_facts.wants_spare.store(files.wants_spare(), Ordering::Release);
         self.file_facts.wants_recycling.store(files.wants_recycling(), Ordering::Release);
     }

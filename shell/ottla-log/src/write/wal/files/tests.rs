@@ -46,9 +46,20 @@ fn files_grow_with_the_load() {
     // The last one is a spare.
     assert_eq!(made, [SHORT, 4 * SHORT, FILE, FILE, FILE]);
     assert_eq!((sizes(&disk), files.total_bytes()), (made.clone(), made.iter().sum()));
-    // The first file is too short to be recycled.
+    // A log of this size recycles no short file.
     files.recycle((SHORT + 4 * SHORT) / PAGE as u64 * 4000).unwrap();
-    assert_eq!(files.total_bytes(), 4 * SHORT + 3 * FILE);
+    assert_eq!(files.total_bytes(), 3 * FILE);
+}
+
+/// Goal: a log with little load lives on its second and third file, and so needs no second file of the full size.
+#[test]
+fn a_quiet_log_recycles_its_second_file() {
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk);
+    let pages = (SHORT + 4 * SHORT) / PAGE as u64;
+    (0..=pages).for_each(|page| files.write(&[1; PAGE], page * 4000).unwrap());
+    files.recycle(pages * 4000).unwrap();
+    assert_eq!(sizes(&disk), [4 * SHORT, FILE]);
 }
 
 /// Goal: a new file has room for a write that is larger than the usual files.
@@ -144,6 +155,6 @@ fn early_checkpoints_end_the_growth_and_come_once_in_two_files() {
             files.recycle((page + 1) * 4000).unwrap();
         }
     }
-    assert_eq!(files.total_bytes(), 3 * FILE + 4 * SHORT);
+    assert_eq!(files.total_bytes(), 3 * FILE);
     assert!((4..=8).contains(&checkpoints), "{checkpoints} checkpoints");
 }
