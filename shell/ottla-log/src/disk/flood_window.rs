@@ -184,8 +184,8 @@ impl FloodWindow {
 
 /// The rate of the cheapest cloud volumes. On a slower disk, the first flood reaches the largest slack once.
 pub(crate) const CHEAP_VOLUME_RATE: u64 = 125_000_000;
-/// A cheap cloud volume writes this much in about 30 ms.
-const BURST_BYTES_MAX: u64 = 4 << 20;
+/// A cheap cloud volume writes this much in about 100 ms, or sooner if it has an allowance for bursts of its own.
+const BURST_BYTES_MAX: u64 = 12 << 20;
 /// A flood should get this share of the disk's rate. Second writes of small appends take some of the rest.
 const RATE_SHARE: f64 = 0.85;
 const SLACK_MAX: f64 = 8.0;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_env::MonoTime;
 use parking_lot::{Condvar, Mutex};
 
-use super::flood_window::FloodWindow;
+use super::flood_window::{CHEAP_VOLUME_RATE, FloodWindow};
 use super::window::InFlightWindow;
 
 /// The limits of one data directory.
@@ -114,7 +114,11 @@ impl IoScheduler {
         }
         let bytes = std::mem::take(&mut state.background_bytes);
         if bytes > 0 && now < state.small_appends_until {
-            state.background.adjust(bytes, time, latency + QUEUE_TARGET.max(2 * latency));
+            let queue_target = QUEUE_TARGET.max(2 * latency);
+            state.background.adjust(bytes, time, latency + queue_target);
+            // Each piece costs a round trip. With a long latency, tiny pieces would leave the disk idle, and shorten no wait.
+            let within_target = CHEAP_VOLUME_RATE as f64 * queue_target.as_secs_f64();
+            state.background.widen(1.0, within_target as u64);
         }
         latency
     }

@@ -33,8 +33,6 @@ const TOO_LARGE: &str = "the records take more than a quarter of the write-ahead
     ottla.wal.size.max";
 /// Log append time of a topic that keeps the producers' timestamps.
 const NO_TIME: i64 = -1;
-/// For this long after a bulk append, the partition's smaller appends count as a part of its flood.
-const BULK_MEMORY_MS: u64 = 1_000;
 
 impl<E: Env> PartitionLog<E> {
     /// Appends whole batches. The log keeps a reference to large batches instead of copying them, so they must not be a small part
@@ -219,11 +217,11 @@ impl<E: Env> PartitionLog<E> {
     fn note_load(&self, state: &mut LogState, len: usize, options: &AppendOptions) {
         let wal = &self.volume.wal;
         if wal.is_bulk(state.wal.pending_bytes) {
-            state.wal.bulk_append_ms = options.now_ms;
+            state.wal.pattern.note_bulk_append(options.now_ms);
             if options.origin == BatchOrigin::Client {
                 wal.note_bulk_append(len, state.wal.applied_lsn);
             }
-        } else if options.now_ms.abs_diff(state.wal.bulk_append_ms) > BULK_MEMORY_MS
+        } else if state.wal.pattern.note_small_append(options.now_ms)
             // A node always appends to internal topics, so they would keep the limits on for ever.
             && !self.is_internal()
         {

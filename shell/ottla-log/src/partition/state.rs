@@ -1,6 +1,7 @@
 //! State of one partition, guarded by its lock. Live appends and replay share these transitions, so replay
 //! restores the state that the live log had.
 
+mod append_pattern;
 mod cleaning;
 mod derived;
 mod files;

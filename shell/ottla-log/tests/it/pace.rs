@@ -34,16 +34,20 @@ fn written() -> Written {
     let log = dir.create_partition(&id("orders", 1, 0), LogConfig::default()).unwrap();
     let written = Written { sim, env, dir, log };
     // The first flush makes the folder.
-    written.append(10);
+    written.append_at(0, 10);
     written.sim.advance(Duration::from_secs(12));
     written
 }
 
 impl Written {
     fn append(&self, bytes: usize) {
+        self.append_at(1000, bytes);
+    }
+
+    fn append_at(&self, now_ms: i64, bytes: usize) {
         let records = batch(&[&vec![7; bytes]], 1000);
         loop {
-            match self.log.append(records.clone(), &AppendOptions::client(0, 1000)) {
+            match self.log.append(records.clone(), &AppendOptions::client(0, now_ms)) {
                 Err(AppendError::Busy) => self.sim.block_on(self.dir.wait_for_space()),
                 appended => {
                     let lsn = appended.unwrap().lsn;
@@ -57,7 +61,7 @@ impl Written {
     fn begin_flood(&self) {
         let log = self.dir.create_partition(&id("burst", 3, 0), LogConfig::default()).unwrap();
         let large = batch(&[&vec![7; 900_000]], 1000);
-        for _ in 0..6 {
+        for _ in 0..15 {
             let lsn = log.append(large.clone(), &AppendOptions::client(0, 1000)).unwrap().lsn;
             self.sim.block_on(self.dir.wait_durable(lsn)).unwrap();
         }
@@ -203,6 +207,22 @@ fn a_flood_waits_outside_the_log_while_there_are_small_appends() {
         at.sim.block_on(at.dir.wait_for_space());
         assert!(is_admitted());
     }
+}
+
+/// Goal: the small batches with which a flood begins do not turn the limit on, because that would protect nobody.
+#[test]
+fn a_flood_is_not_held_back_for_its_own_first_batches() {
+    let at = written();
+    let import = at.dir.create_partition(&id("import", 2, 0), LogConfig::default()).unwrap();
+    at.begin_flood();
+    for now_ms in [1000, 1005] {
+        let small = batch(&[&[7; 16_000]], 1000);
+        let lsn = import.append(small, &AppendOptions::client(0, now_ms)).unwrap().lsn;
+        at.sim.block_on(at.dir.wait_durable(lsn)).unwrap();
+    }
+    let options = AppendOptions::client(0, 1010);
+    let large = batch(&[&vec![7; 600_000]], 1000);
+    assert_eq!((0..8).take_while(|_| import.append(large.clone(), &options).is_ok()).count(), 8);
 }
 
 /// Goal: a flood over many partitions, which is not held back, leaves large batches an equal share.

@@ -67,7 +67,7 @@ fn the_limit_of_bulk_appends_follows_the_time_of_their_steps() {
 
 #[test]
 fn bursts_with_pauses_pass_whole_and_a_flood_does_not() {
-    for (pause, expected) in [(70 * MS, 4 << 20), (MS, 750_000)] {
+    for (pause, expected) in [(70 * MS, 12 << 20), (MS, 750_000)] {
         let scheduler = with_small_appends();
         let mut now = START;
         for _ in 0..5 {
@@ -91,6 +91,16 @@ fn a_long_latency_does_not_shrink_the_limit_of_bulk_appends() {
         scheduler.note_step(START, 1 << 20, 30 * MS);
     }
     assert_eq!(scheduler.append_limit(), 3_000_000);
+}
+
+#[test]
+fn a_long_latency_does_not_shrink_the_pieces_of_background_work() {
+    let scheduler = IoScheduler::new();
+    scheduler.note_small_append();
+    scheduler.note_write(START, 4 * MS);
+    scheduler.note_step(START, 4096, 4 * MS);
+    read_beside_writes_of(&scheduler, 20 * MS);
+    assert_eq!(scheduler.piece_bytes(START), Some(512 << 10));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use super::append_pattern::AppendPattern;
 use crate::lazy::Lazy;
 use crate::write::wal::{RunMark, WritebackMark};
 
@@ -26,8 +27,7 @@ pub(crate) struct WalProgress {
     appends: Lazy<VecDeque<(u64, i64, usize)>>,
     /// The size of these appends.
     pub(crate) pending_bytes: usize,
-    /// The time of the last bulk append; see [`crate::write::wal::Wal::is_bulk`].
-    pub(crate) bulk_append_ms: i64,
+    pub(crate) pattern: AppendPattern,
 }
 
 impl WalProgress {
@@ -40,7 +40,7 @@ impl WalProgress {
             truncation_lsn: 0,
             appends: Lazy::new(),
             pending_bytes: 0,
-            bulk_append_ms: i64::MIN,
+            pattern: AppendPattern::new(),
         }
     }
 
