@@ -182,6 +182,13 @@ class Life:
     def is_healthy(self) -> bool:
         return attempt(f"cluster health -b {self.address}").returncode == 0
 
+    def until_healthy(self) -> None:
+        try:
+            until("health is green", self.is_healthy)
+        except TimeoutError as error:
+            health = attempt(f"cluster health -b {self.address}")
+            raise TimeoutError(f"after {self.act}, {error}:\n{health.stdout}{health.stderr}") from None
+
     def until_in_sync(self) -> None:
         def is_in_sync() -> bool:
             topics = self.admin.list_topics(timeout=LIMIT_SECONDS).topics.values()
@@ -191,7 +198,7 @@ class Life:
 
     def rest(self) -> None:
         """Compares the ledger with the cluster, and the cluster with both kinds of restore and with the mirror's target."""
-        until("health is green", self.is_healthy)
+        self.until_healthy()
         source = read_topics(self.address, TOPICS)
         for failure in self.applications.failures:
             self.expect(False, failure)
