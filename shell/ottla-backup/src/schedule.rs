@@ -19,7 +19,7 @@ use crate::error::{BackupError, BackupResult};
 use crate::lost_records::loss_advice;
 use crate::pins::record_losses;
 use crate::progress::BackupProgress;
-use crate::writer::{BackupWriter, CreatedPoint};
+use crate::writer::{BackupWriter, CreatedPoint, join_faults};
 use crate::{full_request, source};
 
 pub struct BackupSchedule<E: Env> {
@@ -115,12 +115,13 @@ impl<E: Env> BackupSchedule<E> {
                     "another writer backs up to {}; this one stands by",
                     writer.vault.url()
                 );
+                reporter.forget_point();
                 reporter.while_chosen_is(false).await;
             }
             tokio::select! {
                 biased;
                 () = reporter.while_chosen_is(true) => {}
-                never = make_points(writer, reporter, every, tell) => match never {},
+                () = make_points(writer, reporter, every, tell) => {}
             }
         }
     }
@@ -133,12 +134,13 @@ impl<E: Env> BackupSchedule<E> {
     }
 }
 
+/// Returns once the brokers have chosen another writer.
 async fn make_points<E: Env>(
     writer: &mut BackupWriter<E>,
     reporter: &BackupReporter<E>,
     every: Duration,
     tell: &(dyn Fn(&CreatedPoint) + Sync),
-) -> Infallible {
+) {
     let env = reporter.client.env();
     let mut due = env.now();
     if reporter.status.borrow().has_point {
@@ -147,7 +149,9 @@ async fn make_points<E: Env>(
     if let Ok(Some(newest_ms)) = writer.newest_ms().await {
         reporter.note_point(newest_ms, writer.recent_loss());
         due = env.now() + every.saturating_sub(age(env, newest_ms));
-        reporter.send().await;
+        if !reporter.send().await {
+            return;
+        }
     }
     let mut statuses = reporter.status.subscribe();
     let mut last_full_point = 0;
@@ -182,7 +186,8 @@ async fn make_points<E: Env>(
                 if is_full {
                     last_full_point = created.head.number;
                 }
-                writer.recent_loss().or(created.fault)
+                let loss = writer.recent_loss().unwrap_or_default();
+                created.fault.filter(|fault| !loss.contains(fault))
             }
             Err(error) => {
                 due = env.now() + every.min(RETRY_AFTER);
@@ -198,12 +203,15 @@ async fn make_points<E: Env>(
         if env.now() >= full_failed_until {
             full_fault = None;
         }
-        let fault = Str::from(full_fault.clone().or(fault).unwrap_or_default());
+        let faults = full_fault.clone().or(fault).into_iter().chain(writer.recent_loss());
+        let fault = Str::from(join_faults(faults).unwrap_or_default());
         let former = std::mem::replace(&mut reporter.state.lock().0.fault, fault.clone());
         if !fault.is_empty() && fault != former {
             tracing::error!("the backup to {} has failed: {fault}", writer.vault.url());
         }
-        reporter.send().await;
+        if !reporter.send().await {
+            return;
+        }
     }
 }
 
@@ -212,6 +220,13 @@ impl<E: Env> BackupReporter<E> {
         let (report, point_ms) = &mut *self.state.lock();
         report.fault = loss.unwrap_or_default().into();
         *point_ms = Some(time_ms);
+    }
+
+    /// What a writer knows of the store is outdated once another has taken over.
+    fn forget_point(&self) {
+        let (report, point_ms) = &mut *self.state.lock();
+        report.fault = Str::default();
+        *point_ms = None;
     }
 
     async fn while_chosen_is(&self, is_chosen: bool) {

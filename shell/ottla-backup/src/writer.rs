@@ -62,6 +62,8 @@ pub struct BackupWriter<E: Env> {
     highest_number: u64,
     /// A message that the store has lost objects. It is kept until a restore point has reported it.
     loss: Option<String>,
+    /// See [`BackupWriter::recent_loss`]. It outlasts the session, so that a failure does not hide it.
+    recent_loss: Option<String>,
     /// False from a full copy that the cluster could not serve until the next restore point.
     resumes_full_copies: bool,
 }
@@ -116,6 +118,7 @@ impl<E: Env> BackupWriter<E> {
             highest_number: 0,
             resumes_full_copies: true,
             loss: None,
+            recent_loss: None,
         }
     }
 
@@ -129,6 +132,7 @@ impl<E: Env> BackupWriter<E> {
     /// If the store fails, has the backup of another cluster, or the user lacks the right.
     pub async fn newest_ms(&mut self) -> BackupResult<Option<i64>> {
         let session = self.session().await?;
+        self.note_losses(&session);
         Ok(self.session.insert(session).newest.as_ref().map(|point| point.head.time_ms))
     }
 
@@ -144,10 +148,13 @@ impl<E: Env> BackupWriter<E> {
 
     /// What the cluster has lost, and what the store has lost recently.
     pub(crate) fn recent_loss(&self) -> Option<String> {
-        let session = self.session.as_ref()?;
+        self.recent_loss.clone()
+    }
+
+    fn note_losses(&mut self, session: &WriterSession<E>) {
         let of_store = self.loss_in(session.newest.as_ref()).map(|loss| loss.text.to_string());
         let losses = session.record_losses.first().map(loss_advice).into_iter().chain(of_store);
-        losses.reduce(|first, second| format!("{first}; also, {second}"))
+        self.recent_loss = join_faults(losses);
     }
 
     fn loss_in(&self, point: Option<&BackupPoint>) -> Option<StoreLoss> {
@@ -172,7 +179,9 @@ impl<E: Env> BackupWriter<E> {
         let mut attempts = 0;
         loop {
             let mut session = self.session().await?;
-            match self.add_point(&mut session).await {
+            let outcome = self.add_point(&mut session).await;
+            self.note_losses(&session);
+            match outcome {
                 Ok(mut created) => {
                     let loss = self.loss.take().or(session.loss.take());
                     created.fault = loss.or(created.fault);
@@ -552,6 +561,10 @@ impl<E: Env> BackupWriter<E> {
         chains.sort_unstable_by_key(|chain| chain.id);
         Ok(chains)
     }
+}
+
+pub(crate) fn join_faults(faults: impl Iterator<Item = String>) -> Option<String> {
+    faults.reduce(|first, second| format!("{first}; also, {second}"))
 }
 
 const LOST_POINTS: &str = "the store has lost its newest points or all of them. Look for a rule or a person that \

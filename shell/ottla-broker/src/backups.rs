@@ -94,7 +94,10 @@ impl NodeBackups {
             known.writer = report.writer;
             known.heard_at = now;
             known.every = report.every;
-            known.fault = report.fault;
+            // A writer that has not read the store yet cannot tell that an earlier fault is over.
+            if report.age.is_some() || !report.fault.is_empty() {
+                known.fault = report.fault;
+            }
             known.copied_bytes = report.copied_bytes;
             known.failures = report.failures;
             known.loss = None;

@@ -10,7 +10,8 @@ use ottla_backup::{
     accept_loss,
 };
 use ottla_client::TopicPartition;
-use ottla_env::sim::LossPlan;
+use ottla_env::Env;
+use ottla_env::sim::{LossPlan, StoreTrouble};
 use ottla_env::store::Store;
 
 use crate::keeping::verified;
@@ -96,6 +97,35 @@ fn the_point_before_a_loss_is_kept_and_named_until_the_loss_is_accepted() {
             assert_eq!((verified(site).await.0, problems().await), (vec![14], vec![]));
         });
     }
+}
+
+/// Goal: health names the restore point that has the last copy, whatever else happens to the backup.
+#[test]
+fn neither_a_failed_point_nor_a_new_writer_hides_a_loss() {
+    run(9, 1, async |site| {
+        site.write("t", 0..10).await;
+        site.back_up().await;
+        site.store.put(&PointPin::Loss(1).name(), "".into()).await.unwrap();
+        site.start_schedule(Duration::from_secs(1));
+        site.until_points(3).await;
+        let shown = async || {
+            let problems = site.admin().cluster_status().await.unwrap().problems();
+            String::from_iter(problems.into_iter().flat_map(|problem| problem.places))
+        };
+        site.store.set_trouble(StoreTrouble { hangs: 100, ..StoreTrouble::default() });
+        site.sim.sleep(Duration::from_secs(80)).await;
+        let text = shown().await;
+        assert!(text.contains("no answer within") && text.contains("--point 1"), "{text}");
+
+        site.sim.kill("regular");
+        site.sim.sleep(Duration::from_secs(20)).await;
+        let env = site.sim.node("next");
+        let mut schedule = BackupSchedule::new(site.writer_on(&env, options()));
+        let every = Duration::from_secs(1);
+        drop(env.spawn("backup", async move { match schedule.run(every, 2, &|_| {}).await {} }));
+        site.sim.sleep(Duration::from_secs(2)).await;
+        assert_eq!(shown().await, text);
+    });
 }
 
 #[test]

@@ -251,3 +251,29 @@ fn a_second_schedule_stands_by_and_health_shows_age_and_failures() {
         assert_eq!(status().await.problems(), []);
     });
 }
+
+/// Goal: a broker that has restarted has forgotten the writer, and chooses the one that asks first. If both went on, they would
+/// fail each other's restore points.
+#[test]
+fn a_schedule_stands_by_as_soon_as_the_broker_has_chosen_another() {
+    run(6, 1, async |site| {
+        let makers = Arc::new(Mutex::new(Vec::new()));
+        let start = |name, machine, every| {
+            let env = site.sim.node(machine);
+            let makers = Arc::clone(&makers);
+            let mut schedule = BackupSchedule::new(site.writer_on(&env, options()));
+            drop(env.spawn("backup", async move {
+                let tell = |_: &ottla_backup::CreatedPoint| makers.lock().push(name);
+                match schedule.run(every, name, &tell).await {}
+            }));
+        };
+        start(1, "b1", Duration::from_secs(1));
+        site.until_points(1).await;
+        site.sim.kill("s0");
+        site.restart(0).await;
+        start(2, "b2", Duration::from_secs(3600));
+        site.sim.sleep(Duration::from_secs(30)).await;
+        // The second restore point was due before the next report.
+        assert_eq!(*makers.lock(), [1, 1]);
+    });
+}
