@@ -5,6 +5,7 @@ pub(crate) mod small_file;
 pub(crate) mod second_copy;
 pub(crate) mod unsynced;
 pub(crate) mod flood_window;
+mod rate_probe;
 pub(crate) mod freeing;
 pub(crate) mod trouble;
 pub(crate) mod pacer;

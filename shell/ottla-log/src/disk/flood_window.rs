@@ -5,7 +5,8 @@
 //! would then fall to its minimum, and a flood would get a third of the disk. So the target time is multiplied by a *slack*, which
 //! grows while a flood that is held back stays well below the disk's rate.
 //!
-//! A flood that is held back never shows that rate. So now and then a *probe* gives it a larger window, as TCP BBR does.
+//! A flood that is held back never shows that rate. So a *probe* gives it a larger window at first and then now and again, as
+//! TCP BBR does.
 //!
 //! A burst is no flood. Holding it back would delay it by several steps, and small appends would gain little. So the time in which
 //! the disk is idle earns a *burst allowance*, which bulk appends may use beyond the window.
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use ottla_env::MonoTime;
 
+use super::rate_probe::{ProbeOutcome, RateProbe};
 use super::window::InFlightWindow;
 
 /// Rates are bytes in a second.
@@ -25,21 +27,20 @@ pub(crate) struct FloodWindow {
     disk_rate: f64,
     last_rates: [f64; 2],
     interval: RateInterval,
-    probe: Option<RateProbe>,
-    next_probe: MonoTime,
+    probe: Option<RunningProbe>,
+    /// `None` before the first probe.
+    next_probe: Option<MonoTime>,
     probe_pause: Duration,
     burst_allowance: u64,
     last_step_end: MonoTime,
 }
 
-/// The state to which a probe returns if the disk has no more to give.
+/// A probe, and the state to which it returns if the disk has no more to give.
 #[derive(Debug)]
-struct RateProbe {
+struct RunningProbe {
+    judge: RateProbe,
     window: InFlightWindow,
     slack: f64,
-    disk_rate: f64,
-    /// The first interval only uses up the allowance for bursts.
-    is_first_interval: bool,
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +53,12 @@ struct RateInterval {
     noted_at: MonoTime,
 }
 
+impl RateInterval {
+    fn new(now: MonoTime) -> RateInterval {
+        RateInterval { began: now, noted_at: now, ..RateInterval::default() }
+    }
+}
+
 impl FloodWindow {
     pub(crate) fn new(bytes_max: u64) -> FloodWindow {
         FloodWindow {
@@ -61,7 +68,7 @@ impl FloodWindow {
             last_rates: [0.0; 2],
             interval: RateInterval::default(),
             probe: None,
-            next_probe: MonoTime::default(),
+            next_probe: None,
             probe_pause: PROBE_PAUSE_MIN,
             burst_allowance: 0,
             last_step_end: MonoTime::default(),
@@ -106,6 +113,19 @@ impl FloodWindow {
 
     /// Notes that the disk has taken `bytes` of any partition. `is_held_back` says that a flood has more.
     pub(crate) fn note_progress(&mut self, now: MonoTime, bytes: u64, is_held_back: bool) {
+        if let Some(mut probe) = self.probe.take() {
+            match probe.judge.note_progress(now, bytes) {
+                Some(outcome) => self.end_probe(&probe, now, &outcome),
+                None => self.probe = Some(probe),
+            }
+        } else if is_held_back && self.next_probe.is_none() {
+            self.begin_probe(now, self.disk_rate, 0);
+        } else {
+            self.note_usual_progress(now, bytes, is_held_back);
+        }
+    }
+
+    fn note_usual_progress(&mut self, now: MonoTime, bytes: u64, is_held_back: bool) {
         let interval = &mut self.interval;
         interval.bytes += bytes;
         interval.writes += 1;
@@ -120,21 +140,17 @@ impl FloodWindow {
         let rate = interval.bytes as f64 / time.as_secs_f64();
         let is_limited = interval.held_back >= time / 2;
         let write_bytes = interval.bytes / interval.writes;
-        *interval = RateInterval { began: now, noted_at: now, ..RateInterval::default() };
+        *interval = RateInterval::new(now);
         let [last, second_last] = self.last_rates;
         self.last_rates = [rate, last];
         // An allowance for bursts can raise the rates of two intervals, and a checkpoint can lower that of one.
         self.disk_rate = self.disk_rate.max(rate.min(last).min(second_last));
-        match self.probe.take() {
-            Some(probe) if probe.is_first_interval => {
-                self.probe = Some(RateProbe { is_first_interval: false, ..probe });
-            }
-            Some(probe) => self.end_probe(&probe, now, rate),
-            None if is_limited && rate.max(last) < RATE_SHARE * self.disk_rate => {
-                self.raise_slack(now, rate.max(last));
-            }
-            None if is_limited && now >= self.next_probe => self.begin_probe(write_bytes),
-            None => self.slack = (self.slack * SLACK_DECAY).max(1.0),
+        if is_limited && Some(now) >= self.next_probe {
+            self.begin_probe(now, self.disk_rate.max(rate), write_bytes);
+        } else if is_limited && rate.max(last) < RATE_SHARE * self.disk_rate {
+            self.raise_slack(now, rate.max(last));
+        } else {
+            self.slack = (self.slack * SLACK_DECAY).max(1.0);
         }
     }
 
@@ -152,28 +168,37 @@ impl FloodWindow {
         }
         // Other work may have taken a part of the disk, and give it back soon.
         self.disk_rate = rate;
-        self.probe_pause = PROBE_PAUSE_MIN;
-        self.next_probe = now + PROBE_PAUSE_MIN;
+        self.probe_pause = PROBE_PAUSE_FACTOR * PROBE_PAUSE_MIN;
+        self.next_probe = Some(now + self.probe_pause);
     }
 
     /// One batch is always admitted, so the average `write_bytes` may exceed the window.
-    fn begin_probe(&mut self, write_bytes: u64) {
-        let FloodWindow { window, slack, disk_rate, .. } = *self;
-        self.probe = Some(RateProbe { window, slack, disk_rate, is_first_interval: true });
+    fn begin_probe(&mut self, now: MonoTime, known_rate: f64, write_bytes: u64) {
+        let judge = RateProbe::new(now, known_rate / RATE_SHARE);
+        self.probe = Some(RunningProbe { judge, window: self.window, slack: self.slack });
         self.widen(PROBE_FACTOR, write_bytes);
+        self.slack = self.slack.max(PROBE_SLACK_MIN);
+        self.window.widen(1.0, PROBE_BYTES_MIN);
     }
 
-    /// After a gain, the next probe may follow at once.
-    fn end_probe(&mut self, probe: &RateProbe, now: MonoTime, rate: f64) {
-        if RATE_SHARE * rate > probe.disk_rate {
-            self.disk_rate = rate;
+    fn end_probe(&mut self, probe: &RunningProbe, now: MonoTime, outcome: &ProbeOutcome) {
+        tracing::debug!(
+            has_gained = outcome.has_gained,
+            proven_rate = outcome.proven_rate,
+            window = self.window.limit(),
+            "a probe of the disk's rate has ended"
+        );
+        self.disk_rate = self.disk_rate.max(outcome.proven_rate);
+        self.interval = RateInterval::new(now);
+        if outcome.has_gained {
+            self.next_probe = Some(now);
             self.probe_pause = PROBE_PAUSE_MIN;
             return;
         }
         self.window = probe.window;
         self.slack = probe.slack;
-        self.next_probe = now + self.probe_pause;
-        self.probe_pause = (4 * self.probe_pause).min(PROBE_PAUSE_MAX);
+        self.next_probe = Some(now + self.probe_pause);
+        self.probe_pause = (PROBE_PAUSE_FACTOR * self.probe_pause).min(PROBE_PAUSE_MAX);
     }
 
     fn widen(&mut self, factor: f64, bytes_min: u64) {
@@ -191,7 +216,12 @@ const RATE_SHARE: f64 = 0.85;
 const SLACK_MAX: f64 = 8.0;
 const SLACK_DECAY: f64 = 0.875;
 const PROBE_FACTOR: f64 = 2.5;
-const PROBE_PAUSE_MIN: Duration = Duration::from_secs(10);
+/// With less than a few large batches in flight, a quick volume is hardly quicker than a cheap one.
+const PROBE_BYTES_MIN: u64 = 4 << 20;
+const PROBE_SLACK_MIN: f64 = 5.0;
+const PROBE_PAUSE_MIN: Duration = Duration::from_millis(250);
+/// A hiccup may spoil one probe, so the next follows soon. A second failure is believed.
+const PROBE_PAUSE_FACTOR: u32 = 32;
 const PROBE_PAUSE_MAX: Duration = Duration::from_secs(600);
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -199,19 +229,19 @@ const INTERVAL: Duration = Duration::from_millis(250);
 mod tests {
     use super::*;
 
-    /// The MB/s of a flood and the longest write in ms, once they have settled. Each write also takes `overhead_ms`.
+    /// The MB/s of a flood and the longest write in ms, once they have settled between two probes. Each write also takes `overhead_ms`.
     fn settled(mb_per_second: u64, overhead_ms: u64) -> (u64, u128) {
         let mut flood = FloodWindow::new(16 << 20);
         let mut elapsed = Duration::ZERO;
         let mut total = 0;
         let mut longest = Duration::ZERO;
-        while elapsed.as_secs() < 40 {
+        while elapsed.as_secs() < 35 {
             let bytes = flood.window.limit().unwrap_or(8 << 20);
             let time = Duration::from_micros(1000 * overhead_ms + bytes / mb_per_second);
             elapsed += time;
             flood.adjust_to_step(bytes, time, Duration::from_millis(8));
             flood.note_progress(MonoTime(0) + elapsed, bytes, true);
-            if elapsed.as_secs() >= 30 {
+            if elapsed.as_secs() >= 25 {
                 total += bytes;
                 longest = longest.max(time);
             }
@@ -229,6 +259,52 @@ mod tests {
     fn a_flood_finds_the_rate_of_a_quicker_disk() {
         let (mb_per_second, _) = settled(250, 4);
         assert!(mb_per_second >= 165, "{mb_per_second} MB/s; the target alone gives 125");
+    }
+
+    /// The duration of each step in which a node writes its first 600 batches of 1 MB. A step takes 6 ms and the time of the
+    /// processor, or what the volume needs. The volume saves up its rate for 100 ms. The step that begins after `hiccup_at` takes
+    /// 80 ms longer.
+    fn first_flood(mb_per_second: u64, hiccup_at: Option<Duration>) -> Vec<Duration> {
+        let mut flood = FloodWindow::new(16 << 20);
+        let mut hiccup_at = hiccup_at;
+        let (mut elapsed, mut paid_until) = (Duration::ZERO, Duration::ZERO);
+        let (mut total, mut steps) = (0, Vec::new());
+        while total < 600_000_000 {
+            let bytes = (flood.window.limit().unwrap_or(8 << 20) / 1_000_000).max(1) * 1_000_000;
+            paid_until = paid_until.max(elapsed) + Duration::from_micros(bytes / mb_per_second);
+            let of_volume = paid_until.saturating_sub(elapsed + Duration::from_millis(100));
+            let mut time = of_volume.max(Duration::from_micros(6000 + bytes / 500));
+            if hiccup_at.take_if(|at| *at < elapsed).is_some() {
+                time += Duration::from_millis(80);
+            }
+            elapsed += time;
+            flood.note_progress(MonoTime(0) + elapsed, bytes, true);
+            flood.adjust_to_step(bytes, time, Duration::from_millis(6));
+            total += bytes;
+            steps.push(time);
+        }
+        steps
+    }
+
+    #[test]
+    fn the_first_flood_on_a_quick_volume_has_its_rate_from_the_start() {
+        let time: Duration = first_flood(1000, None).iter().sum();
+        assert!(time.as_millis() < 1900, "{time:?}; without a limit it takes 1.6 s");
+    }
+
+    #[test]
+    fn a_probe_that_a_hiccup_has_spoiled_is_repeated_soon() {
+        for at_ms in (0..1000).step_by(50) {
+            let time: Duration = first_flood(1000, Some(Duration::from_millis(at_ms))).iter().sum();
+            assert!(time.as_millis() < 3000, "{time:?} with a hiccup at {at_ms} ms");
+        }
+    }
+
+    #[test]
+    fn probes_cost_small_appends_little_on_a_cheap_volume() {
+        let steps = first_flood(131, None);
+        let slow: Duration = steps.iter().filter(|time| time.as_millis() >= 12).sum();
+        assert!(slow.as_millis() < 300, "{slow:?}");
     }
 
     #[test]

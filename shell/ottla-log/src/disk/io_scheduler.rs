@@ -144,6 +144,7 @@ impl IoScheduler {
             if is_shared && (is_flood || time <= target) {
                 state.appends.adjust_to_step(bytes, time, target);
             }
+            tracing::trace!(bytes, ?time, is_held_back, ?state.appends, "a step has bulk appends");
         }
         let limit = if is_shared { state.appends.append_limit() } else { None };
         self.append_limit.store(limit.unwrap_or(u64::MAX), Ordering::Relaxed);

@@ -1,0 +1,57 @@
+//! Judges whether a flood gains from a wider window (ADR 70). It does no I/O.
+//!
+//! Small appends wait longer during a probe, so it ends with the first sample that shows no gain. A probe that fails is then cheap
+//! enough to be repeated soon, and one that a hiccup has spoiled does little harm.
+
+use std::time::Duration;
+
+use ottla_env::MonoTime;
+
+/// Rates are bytes in a second.
+#[derive(Debug)]
+pub(super) struct RateProbe {
+    /// Only a higher rate counts as a gain.
+    rate_to_beat: f64,
+    began: MonoTime,
+    bytes: u64,
+    sample_began: MonoTime,
+    sample_bytes: u64,
+}
+
+pub(super) struct ProbeOutcome {
+    pub(super) has_gained: bool,
+    /// The disk has at least this rate, even if it has spent an allowance for bursts on the probe.
+    pub(super) proven_rate: f64,
+}
+
+impl RateProbe {
+    pub(super) fn new(now: MonoTime, rate_to_beat: f64) -> RateProbe {
+        RateProbe { rate_to_beat, began: now, bytes: 0, sample_began: now, sample_bytes: 0 }
+    }
+
+    /// Notes that the disk has taken `bytes`. Returns the outcome once the probe is over.
+    pub(super) fn note_progress(&mut self, now: MonoTime, bytes: u64) -> Option<ProbeOutcome> {
+        self.bytes += bytes;
+        self.sample_bytes += bytes;
+        let sample_time = now.since(self.sample_began);
+        if sample_time < SAMPLE_TIME {
+            return None;
+        }
+        let is_gaining = self.sample_bytes as f64 > self.rate_to_beat * sample_time.as_secs_f64();
+        (self.sample_began, self.sample_bytes) = (now, 0);
+        let time = now.since(self.began);
+        if is_gaining && time < PROBE_TIME {
+            return None;
+        }
+        let proven_rate = self.bytes as f64 / (time + VOLUME_BURST_TIME).as_secs_f64();
+        Some(ProbeOutcome {
+            has_gained: is_gaining || proven_rate > self.rate_to_beat,
+            proven_rate,
+        })
+    }
+}
+
+const SAMPLE_TIME: Duration = Duration::from_millis(60);
+const PROBE_TIME: Duration = Duration::from_millis(500);
+/// A cloud volume is assumed to save up its rate for this long.
+const VOLUME_BURST_TIME: Duration = Duration::from_millis(100);
