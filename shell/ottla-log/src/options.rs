@@ -269,7 +269,7 @@ impl LocalLogStartOffset {
 pub struct AppendOptions {
     pub leader_epoch: i32,
     pub origin: BatchOrigin,
-    /// Wall clock time.
+    /// Wall clock time. It is ignored for records from another replica.
     pub now_ms: i64,
     /// Does not start the write, but leaves it to a later `commit`. One write can then serve a request with many partitions, or
     /// several requests.

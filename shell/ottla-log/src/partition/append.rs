@@ -216,12 +216,14 @@ impl<E: Env> PartitionLog<E> {
     /// Tells the I/O scheduler whether the append that was just staged is a bulk append, or one that it should protect.
     fn note_load(&self, state: &mut LogState, len: usize, options: &AppendOptions) {
         let wal = &self.volume.wal;
+        let is_copy = options.origin == BatchOrigin::Replica;
+        let now_ms = if is_copy { self.volume.env.wall_ms() } else { options.now_ms };
         if wal.is_bulk(state.wal.pending_bytes) {
-            state.wal.pattern.note_bulk_append(options.now_ms);
+            state.wal.pattern.note_bulk_append(now_ms);
             if options.origin == BatchOrigin::Client {
                 wal.note_bulk_append(len, state.wal.applied_lsn);
             }
-        } else if state.wal.pattern.note_small_append(options.now_ms)
+        } else if state.wal.pattern.note_small_append(now_ms)
             // A node always appends to internal topics, so they would keep the limits on for ever.
             && !self.is_internal()
         {

@@ -3,7 +3,9 @@
 //! The *flusher* copies records from memory to segments in the background. A large append instead goes straight to its segment.
 
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use ottla_env::sim::{Sim, SimEnv};
@@ -206,6 +208,42 @@ fn a_flood_waits_outside_the_log_while_there_are_small_appends() {
         at.log.append(batch(&[&[7; 16_000]], 1000), &options).unwrap();
         at.sim.block_on(at.dir.wait_for_space());
         assert!(is_admitted());
+    }
+}
+
+/// Goal: a follower's backlog is staged piece by piece beside the small appends of a replica that is in sync, and at once without
+/// them.
+#[test]
+fn a_follower_that_catches_up_takes_turns_with_small_appends() {
+    for (has_small_appends, expected) in [(false, 8), (true, 1)] {
+        let at = written();
+        let [in_sync, late] = [0, 1].map(|index| {
+            let log = at.dir.create_partition(&id("copy", 2, index), LogConfig::default()).unwrap();
+            log.follow(0);
+            log
+        });
+        let copy = |log: &Arc<PartitionLog<SimEnv>>, bytes: usize| {
+            let mut records = batch(&[&vec![7; bytes]], 1000).to_vec();
+            records[..8].copy_from_slice(&log.offsets().log_end.to_be_bytes());
+            let options =
+                AppendOptions { origin: BatchOrigin::Replica, ..AppendOptions::client(0, 0) };
+            log.append(records.into(), &options).unwrap().lsn
+        };
+        at.sim.block_on(at.dir.wait_durable(copy(&in_sync, 10))).unwrap();
+        at.sim.advance(Duration::from_millis(200));
+        at.begin_flood();
+        if has_small_appends {
+            at.sim.block_on(at.dir.wait_durable(copy(&in_sync, 10))).unwrap();
+        }
+        let has_turn = || {
+            let context = &mut Context::from_waker(Waker::noop());
+            pin!(late.wait_for_backlog_turn(600_000)).poll(context).is_ready()
+        };
+        let turns = (0..8).take_while(|_| has_turn());
+        let staged = turns.inspect(|_| late.note_backlog(600_000, copy(&late, 600_000)));
+        assert_eq!(staged.count(), expected);
+        at.sim.block_on(late.wait_for_backlog_turn(600_000));
+        assert!(has_turn());
     }
 }
 

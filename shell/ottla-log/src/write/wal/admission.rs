@@ -174,6 +174,13 @@ impl<E: Env> Wal<E> {
         notified.await;
     }
 
+    /// Waits if `len` bytes are a bulk append, and such appends are being held back.
+    pub(crate) async fn wait_for_bulk_turn(&self, len: usize) {
+        if self.is_bulk(len) && self.is_full_of_bulk() {
+            self.wait_turn().await;
+        }
+    }
+
     /// Waits until the disk has caught up. Wakes one waiting append at a time, in order: if all retried at once, most
     /// would be refused again. An append that is woken too early stays first, or its predecessor could pass it again and again.
     async fn wait_turn(&self) {
@@ -200,7 +207,7 @@ impl<E: Env> Wal<E> {
         pending_bytes > BULK_BYTES
     }
 
-    /// Notes a bulk append of a client, which ends at `lsn`.
+    /// Notes a bulk append of a client or of a follower that catches up, which ends at `lsn`.
     pub(crate) fn note_bulk_append(&self, len: usize, lsn: u64) {
         self.admission.bulk_appends.lock().push_back((lsn, len as u64));
         self.scheduler.note_bulk_append(len as u64);

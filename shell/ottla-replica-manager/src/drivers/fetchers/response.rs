@@ -13,10 +13,10 @@ use ottla_protocol::private_fields::PurgedEnd;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::follower::EpochEnd;
 
-use super::Fetchers;
 use super::connection::{LeaderConnection, ReceivedFetch};
 use super::members::{DueFetch, FetchSchedule};
 use super::tier_end::begin_at_tier_end;
+use super::{FetcherKey, Fetchers};
 use crate::partition::follow::{AppliedFetch, LogChange, PartitionFetchResponse, found_error};
 use crate::partition::gap_field;
 use crate::partition::registry::HostedPartition;
@@ -29,7 +29,7 @@ const BY_ID: i16 = 13;
 /// largest number of committed records by which a partition lagged before this fetch.
 pub(super) async fn apply<E: Env>(
     fetchers: &Arc<Fetchers<E>>,
-    leader: i32,
+    FetcherKey { leader, is_in_sync, .. }: FetcherKey,
     connection: &mut LeaderConnection<E>,
     plan: &FetchSchedule<E>,
     ReceivedFetch { response, version, frame }: ReceivedFetch,
@@ -63,12 +63,15 @@ pub(super) async fn apply<E: Env>(
             if !gaps.is_empty() {
                 handle_leader_gaps(fetchers, connection, due, &mut found, &gaps).await;
             }
+            let backlog_bytes = if is_in_sync { 0 } else { bytes };
+            due.partition.log.wait_for_backlog_turn(backlog_bytes).await;
             let Some(applied) = apply_response(fetchers, connection, due, &found, &gaps).await
             else {
                 continue;
             };
             let place = due.partition.log.dir_index();
             if let Some(position) = applied.lsn {
+                due.partition.log.note_backlog(backlog_bytes, position);
                 mark.raise(place, position);
                 mark.raise_sync_round(place, due.partition.log.awaited_sync_round());
                 appended.push(due);

@@ -56,8 +56,7 @@ pub(super) async fn run<E: Env>(
                     fetchers.unreachable_leaders.end(leader);
                 }
                 let lag =
-                    super::response::apply(&fetchers, leader, &mut connection, &plan, received)
-                        .await;
+                    super::response::apply(&fetchers, key, &mut connection, &plan, received).await;
                 meter.fetched(lag);
             }
             Some(Err(error)) => {
