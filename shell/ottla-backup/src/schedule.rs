@@ -116,6 +116,7 @@ impl<E: Env> BackupSchedule<E> {
                     writer.vault.url()
                 );
                 reporter.forget_point();
+                writer.forget_losses();
                 reporter.while_chosen_is(false).await;
             }
             tokio::select! {
@@ -126,11 +127,22 @@ impl<E: Env> BackupSchedule<E> {
         }
     }
 
-    /// Tells the brokers to expect no further restore point.
+    /// Tells the brokers to expect no further restore point. They go on showing a loss, as they do after a single run.
     pub async fn stop(&mut self) {
-        self.reporter.state.lock().0.every = Duration::ZERO;
-        let _unless_they_are_gone =
-            self.writer.vault.env.timeout(REPORT_MAX, self.reporter.send()).await;
+        let BackupSchedule { writer, reporter } = self;
+        reporter.state.lock().0.every = Duration::ZERO;
+        let reports = async {
+            if reporter.send().await
+                && let Some(loss) = writer.recent_loss()
+            {
+                {
+                    let (report, _) = &mut *reporter.state.lock();
+                    (report.writer, report.fault) = (0, loss.into());
+                }
+                reporter.send().await;
+            }
+        };
+        let _unless_they_are_gone = writer.vault.env.timeout(REPORT_MAX, reports).await;
     }
 }
 

@@ -151,6 +151,12 @@ impl<E: Env> BackupWriter<E> {
         self.recent_loss.clone()
     }
 
+    /// What a writer knows of losses is outdated once another has taken over.
+    pub(crate) fn forget_losses(&mut self) {
+        self.session = None;
+        self.recent_loss = None;
+    }
+
     fn note_losses(&mut self, session: &WriterSession<E>) {
         let of_store = self.loss_in(session.newest.as_ref()).map(|loss| loss.text.to_string());
         let losses = session.record_losses.first().map(loss_advice).into_iter().chain(of_store);

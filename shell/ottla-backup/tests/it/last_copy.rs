@@ -129,6 +129,21 @@ fn neither_a_failed_point_nor_a_new_writer_hides_a_loss() {
 }
 
 #[test]
+fn health_still_names_a_loss_after_the_writer_has_stopped() {
+    run(9, 1, async |site| {
+        site.back_up().await;
+        site.store.put(&PointPin::Loss(1).name(), "".into()).await.unwrap();
+        let mut schedule = BackupSchedule::new(site.writer_on(&site.env, options()));
+        let running = schedule.run(Duration::from_secs(1), 1, &|_| {});
+        interrupt(site, running, async || site.store.objects().contains_key(&names::point(3)))
+            .await;
+        schedule.stop().await;
+        let problems = site.admin().cluster_status().await.unwrap().problems();
+        assert!(problems[0].places[0].contains("--point 1"), "{problems:?}");
+    });
+}
+
+#[test]
 fn the_packs_of_a_pinned_point_stay_while_it_cannot_be_read() {
     run(9, 1, async |site| {
         replace_records(site, 0).await;

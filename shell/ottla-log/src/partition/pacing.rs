@@ -22,13 +22,15 @@ impl<E: Env> PartitionLog<E> {
     /// Waits until the directory has room for `len` bytes of a follower that catches up. They count as a flood, because the same disk
     /// has replicas that are in sync, and producers wait for those (ADR 70). Call [`PartitionLog::note_backlog`] after the append.
     pub async fn wait_for_backlog_turn(&self, len: usize) {
-        self.volume.wal.wait_for_bulk_turn(len).await;
+        if self.volume.wal.is_bulk(len) {
+            self.volume.wal.wait_for_backlog_turn().await;
+        }
     }
 
     /// Notes that a follower that catches up has appended `len` bytes, which end at `lsn`.
     pub fn note_backlog(&self, len: usize, lsn: u64) {
         if self.volume.wal.is_bulk(len) {
-            self.volume.wal.note_bulk_append(len, lsn);
+            self.volume.wal.note_backlog_append(len, lsn);
         }
     }
 

@@ -212,7 +212,7 @@ fn a_flood_waits_outside_the_log_while_there_are_small_appends() {
 }
 
 /// Goal: a follower's backlog is staged piece by piece beside the small appends of a replica that is in sync, and at once without
-/// them.
+/// them. It does not queue behind the clients that flood.
 #[test]
 fn a_follower_that_catches_up_takes_turns_with_small_appends() {
     for (has_small_appends, expected) in [(false, 8), (true, 1)] {
@@ -235,6 +235,10 @@ fn a_follower_that_catches_up_takes_turns_with_small_appends() {
         if has_small_appends {
             at.sim.block_on(at.dir.wait_durable(copy(&in_sync, 10))).unwrap();
         }
+        let large = batch(&[&vec![7; 500_000]], 1000);
+        at.log.append(large.clone(), &AppendOptions::client(0, 1000)).unwrap();
+        let second = at.log.append(large, &AppendOptions::client(0, 1000));
+        assert_eq!(matches!(second, Err(AppendError::Busy)), has_small_appends);
         let has_turn = || {
             let context = &mut Context::from_waker(Waker::noop());
             pin!(late.wait_for_backlog_turn(600_000)).poll(context).is_ready()

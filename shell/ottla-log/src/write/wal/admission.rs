@@ -4,6 +4,7 @@
 //! to the write-ahead log (WAL).
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_env::Env;
@@ -20,6 +21,9 @@ const GROUPS_AHEAD: usize = 16;
 /// See [`Wal::is_bulk`].
 const BULK_BYTES: usize = 192 << 10;
 
+/// The end position and the size of each append that may not be durable yet.
+type BulkAppends = Mutex<VecDeque<(u64, u64)>>;
+
 /// Limits of the write-ahead log, and the appends that wait because of them.
 pub(super) struct Admission {
     /// Size of the files with entries that no checkpoint covers.
@@ -35,8 +39,11 @@ pub(super) struct Admission {
     client_limit: AtomicU64,
     /// Large appends of clients wait while more staged bytes than this wait for the disk.
     ahead_bytes: u64,
-    /// The end position and the size of the clients' bulk appends that may not be durable yet.
-    bulk_appends: Mutex<VecDeque<(u64, u64)>>,
+    /// The bulk appends of clients.
+    bulk_appends: BulkAppends,
+    /// The bulk appends of followers that catch up. They have a limit of their own: in the queue of the clients, a fetcher would
+    /// count as one of many connections, and might never catch up.
+    backlog_appends: BulkAppends,
     /// The number of appends that were held back for the disk, and have not called [`Wal::wait_for_space`] yet.
     yielded: AtomicU64,
     /// The appends that wait for the disk to catch up, in order. The first one holds the lock.
@@ -62,6 +69,7 @@ impl Admission {
             client_limit: AtomicU64::new(u64::MAX),
             ahead_bytes: (GROUPS_AHEAD * options.group_bytes) as u64,
             bulk_appends: Mutex::default(),
+            backlog_appends: Mutex::default(),
             yielded: AtomicU64::new(0),
             queue: tokio::sync::Mutex::new(()),
             turn: Notify::new(),
@@ -174,10 +182,15 @@ impl<E: Env> Wal<E> {
         notified.await;
     }
 
-    /// Waits if `len` bytes are a bulk append, and such appends are being held back.
-    pub(crate) async fn wait_for_bulk_turn(&self, len: usize) {
-        if self.is_bulk(len) && self.is_full_of_bulk() {
-            self.wait_turn().await;
+    /// Waits until a follower that catches up may stage a bulk append.
+    pub(crate) async fn wait_for_backlog_turn(self: &Arc<Self>) {
+        while let Some(lsn) = self.blocking_append(&self.admission.backlog_appends) {
+            let _waiting = self.scheduler.hold_back();
+            self.kick();
+            if self.wait_durable(lsn).await.is_err() {
+                // The append reports the failure.
+                return;
+            }
         }
     }
 
@@ -207,24 +220,38 @@ impl<E: Env> Wal<E> {
         pending_bytes > BULK_BYTES
     }
 
-    /// Notes a bulk append of a client or of a follower that catches up, which ends at `lsn`.
+    /// Notes a bulk append of a client, which ends at `lsn`.
     pub(crate) fn note_bulk_append(&self, len: usize, lsn: u64) {
         self.admission.bulk_appends.lock().push_back((lsn, len as u64));
         self.scheduler.note_bulk_append(len as u64);
     }
 
-    /// Whether bulk appends must wait. They may always stage as much as all others together, so that those cannot starve them.
+    /// Notes a bulk append of a follower that catches up, which ends at `lsn`.
+    pub(crate) fn note_backlog_append(&self, len: usize, lsn: u64) {
+        self.admission.backlog_appends.lock().push_back((lsn, len as u64));
+        self.scheduler.note_bulk_append(len as u64);
+    }
+
+    /// Whether bulk appends of clients must wait.
     fn is_full_of_bulk(&self) -> bool {
+        self.blocking_append(&self.admission.bulk_appends).is_some()
+    }
+
+    /// The end position of the oldest of `appends`, if a further one must wait. They may always stage as much as all others
+    /// together, so that those cannot starve them.
+    fn blocking_append(&self, appends: &BulkAppends) -> Option<u64> {
         let durable = self.durable();
-        let mut appends = self.admission.bulk_appends.lock();
+        let mut appends = appends.lock();
         while appends.front().is_some_and(|(lsn, _)| *lsn <= durable) {
             appends.pop_front();
         }
         let staged = self.next_lsn().saturating_sub(durable);
         // The next append is probably as large as the last one, and must fit too.
-        let Some((_, next_len)) = appends.back() else { return false };
+        let (_, next_len) = appends.back()?;
         let limit = self.scheduler.append_limit().saturating_sub(*next_len);
-        staged >= limit && appends.iter().map(|(_, len)| len).sum::<u64>() >= limit.max(staged / 2)
+        let is_full = staged >= limit
+            && appends.iter().map(|(_, len)| len).sum::<u64>() >= limit.max(staged / 2);
+        appends.front().filter(|_| is_full).map(|(lsn, _)| *lsn)
     }
 
     fn holds_back(&self) -> bool {
