@@ -267,8 +267,10 @@ mod tests {
     fn first_flood(mb_per_second: u64, hiccup_at: Option<Duration>) -> Vec<Duration> {
         let mut flood = FloodWindow::new(16 << 20);
         let mut hiccup_at = hiccup_at;
-        let (mut elapsed, mut paid_until) = (Duration::ZERO, Duration::ZERO);
-        let (mut total, mut steps) = (0, Vec::new());
+        let mut elapsed = Duration::ZERO;
+        let mut paid_until = Duration::ZERO;
+        let mut total = 0;
+        let mut steps = Vec::new();
         while total < 600_000_000 {
             let bytes = (flood.window.limit().unwrap_or(8 << 20) / 1_000_000).max(1) * 1_000_000;
             paid_until = paid_until.max(elapsed) + Duration::from_micros(bytes / mb_per_second);
