@@ -33,15 +33,20 @@ pub fn retention_ms(wish: RetentionWish, stored_ms: Option<i64>, history_ms: i64
 /// Decides how much of the time since the `previous` restore point counts towards expiry.
 ///
 /// After a long outage, or while a clock is far ahead, all restore points look older than the retention. One new restore point would
-/// then delete the whole history, just when it is needed. So an interval counts as at most twice the recent ones, or an eighth of
-/// the retention if that is more. A steady schedule counts in full, however long its intervals are.
+/// then delete the whole history, just when it is needed. So an interval counts as at most half of the retention. A schedule with
+/// longer intervals keeps two restore points. A step back in time is subtracted, or two writers whose clocks differ would expire
+/// half of the history at each turn.
 pub fn count_time(head: &mut PointHead, previous: &PointHead, keep_ms: i64) {
     let elapsed_ms = head.time_ms.saturating_sub(previous.time_ms);
-    let limit_ms = previous.interval_ms.saturating_mul(2).max(keep_ms / 8).max(1);
-    let counted_ms = elapsed_ms.clamp(0, limit_ms);
-    // A long interval is forgotten only as time passes, so that a further run by hand does not make a daily schedule look like an outage.
-    head.interval_ms = counted_ms.max(previous.interval_ms.saturating_sub(counted_ms));
+    let counted_ms = counted_interval_ms(elapsed_ms, keep_ms);
+    head.interval_ms = counted_ms.max(0);
     head.uncounted_ms = previous.uncounted_ms.saturating_add(elapsed_ms - counted_ms);
+}
+
+fn counted_interval_ms(elapsed_ms: i64, keep_ms: i64) -> i64 {
+    // The half is rounded up, so that two long intervals make a whole retention.
+    let half_ms = (keep_ms - keep_ms / 2).max(0);
+    elapsed_ms.clamp(-half_ms, half_ms)
 }
 
 /// The moment at which restore points are checked for expiry.
@@ -59,14 +64,14 @@ impl ExpiryCheck {
     pub fn is_expired(self, point: &PointHead, newest: &PointHead) -> bool {
         let counted_ms = |head: &PointHead| head.time_ms.saturating_sub(head.uncounted_ms);
         let since_newest_ms =
-            self.now_ms.saturating_sub(newest.time_ms).min(self.keep_ms / 2).max(0);
+            counted_interval_ms(self.now_ms.saturating_sub(newest.time_ms), self.keep_ms).max(0);
         let age_ms = self.now_ms.saturating_sub(point.time_ms);
         let counted_age_ms =
             counted_ms(newest).saturating_sub(counted_ms(point)).saturating_add(since_newest_ms);
         // A writer of an earlier release drops the uncounted time, which makes all restore points before its own look older. A negative
         // age comes from a wrong clock, and says nothing.
         let is_young = (0..=self.keep_ms).contains(&age_ms);
-        let is_old = counted_age_ms > self.keep_ms || self.is_shortened && age_ms > self.keep_ms;
+        let is_old = counted_age_ms >= self.keep_ms || self.is_shortened && age_ms > self.keep_ms;
         point.number < newest.number && is_old && !is_young
     }
 }

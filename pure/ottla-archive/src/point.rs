@@ -88,7 +88,7 @@ pub struct PointHead {
     pub keep_ms: Option<i64>,
     /// All time up to this restore point that does not count towards expiry; see [`crate::expiry::count_time`].
     pub uncounted_ms: i64,
-    /// The usual time between the recent restore points.
+    /// The counted time since the previous restore point. Only a writer of release 0.6.0 uses it.
     pub interval_ms: i64,
 }
 

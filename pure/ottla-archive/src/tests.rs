@@ -271,14 +271,27 @@ fn hours_left(hours: impl Iterator<Item = i64>) -> Vec<i64> {
 #[test]
 fn neither_an_outage_nor_a_wrong_clock_costs_the_recent_points() {
     assert_eq!(hours_left(0..=48), Vec::from_iter(24..=48));
-    assert_eq!(hours_left((0..=48).chain([500])), Vec::from_iter((27..=48).chain([500])));
-    for (wrong, oldest) in [(9_000, 27), (-9_000, 26)] {
+    assert_eq!(hours_left((0..=48).chain([500])), Vec::from_iter((37..=48).chain([500])));
+    for (wrong, oldest) in [(9_000, 37), (-9_000, 25)] {
         let hours = |first, last| (first..=48).chain([wrong]).chain(50..=last);
         assert_eq!(hours_left(hours(0, 50)), Vec::from_iter(hours(oldest, 50)));
-        assert_eq!(hours_left(hours(0, 80)), Vec::from_iter(56..=80));
+        assert_eq!(hours_left(hours(0, 90)), Vec::from_iter(66..=90));
+        let turns = (0..=48).chain([wrong, 49].repeat(5));
+        assert!(hours_left(turns).contains(&37), "two writers whose clocks differ");
     }
-    assert_eq!(hours_left((0..=5).map(|week| week * 168)), [840], "a steady schedule counts");
     assert_eq!(hours_left((0..=9).flat_map(|day| [day * 24; 2])), [192, 192, 216, 216]);
+}
+
+#[test]
+fn a_steady_schedule_keeps_at_most_one_point_beyond_the_retention_from_its_first_run_on() {
+    for interval in [1, 5, 12, 13, 23, 24, 25, 168] {
+        for last in 0..30 {
+            let hours = || (0..=last).map(|run| run * interval);
+            let within = hours().filter(|hour| last * interval - hour <= 24).count();
+            let expected = within.max(2).min(hours().count());
+            assert_eq!(hours_left(hours()).len(), expected, "run {last}, each {interval} h");
+        }
+    }
 }
 
 #[test]

@@ -42,12 +42,12 @@ fn old_points_expire_with_their_packs_and_the_newest_stays() {
         site.writer_on(&site.env, options.clone()).create().await.unwrap();
         assert_eq!(
             verified(site).await,
-            (vec![6, 7], vec![]),
+            (vec![5, 6, 7], vec![]),
             "one long pause counts only in part"
         );
         site.sim.sleep(Duration::from_secs(40)).await;
         let head = site.writer_on(&site.env, options).create().await.unwrap().head;
-        assert_eq!(verified(site).await, (vec![8], vec![]));
+        assert_eq!(verified(site).await, (vec![7, 8], vec![]));
         let objects = site.store.objects();
         assert_eq!(
             site.packs().iter().map(|name| objects[name].len() as u64).sum::<u64>(),

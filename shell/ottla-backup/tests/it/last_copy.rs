@@ -73,7 +73,7 @@ fn the_point_before_a_loss_is_kept_and_named_until_the_loss_is_accepted() {
             let created = create(&back, BackupOptions { is_full, ..keeping(1_000) }).await.unwrap();
             assert!(created.fault.unwrap().starts_with(loss));
             outlast_retention(&back).await;
-            assert_eq!(verified(site).await, (vec![1, 8], vec![]));
+            assert_eq!(verified(site).await, (vec![1, 7, 8], vec![]));
             let problems = async || back.admin().cluster_status().await.unwrap().problems();
             assert!(problems().await[0].places[0].contains(loss));
 
@@ -94,7 +94,7 @@ fn the_point_before_a_loss_is_kept_and_named_until_the_loss_is_accepted() {
             assert!(matches!(accept_loss(&vault, 8).await, Err(BackupError::NotFound(_))));
             accept_loss(&vault, 1).await.unwrap();
             outlast_retention(&back).await;
-            assert_eq!((verified(site).await.0, problems().await), (vec![14], vec![]));
+            assert_eq!((verified(site).await.0, problems().await), (vec![13, 14], vec![]));
         });
     }
 }
@@ -304,7 +304,7 @@ fn a_damaged_point_stops_neither_later_points_nor_expiry() {
             let restored = site.restore_topic("t", "u", PointChoice::At(heads[2].time_ms)).await;
             assert_eq!(restored.unwrap().head.number, 4);
             outlast_retention(site).await;
-            assert_eq!(verified(site).await, (vec![10], vec![]));
+            assert_eq!(verified(site).await, (vec![9, 10], vec![]));
         });
     }
 }
@@ -324,7 +324,7 @@ fn a_restore_that_has_begun_keeps_its_point() {
         copy.start().await;
         assert_eq!(copy.numbers("t").await, Vec::from_iter(0..200));
         outlast_retention(site).await;
-        assert_eq!(verified(site).await, (vec![13], vec![]));
+        assert_eq!(verified(site).await, (vec![12, 13], vec![]));
     });
 }
 
