@@ -236,15 +236,19 @@ impl TierCatalogue {
         self.only_tiered(log).any(|part| part.is_err())
     }
 
-    /// The size of the log's records in the tier, including those that are still on the local disk.
-    pub fn bytes(&self, log: &TieredLog) -> u64 {
-        let objects = self.only_tiered(log).filter_map(Result::ok);
-        let local = self.chain(log, log.whole_start);
-        objects
-            .filter(|one| one.offsets.end <= log.whole_start)
-            .chain(local)
-            .map(|one| one.bytes)
-            .fold(0, u64::saturating_add)
+    /// The size of all objects of the partition, also of those that overlap or wait for their deletion.
+    pub fn stored_bytes(&self) -> u64 {
+        self.objects.iter().map(|one| one.bytes).fold(0, u64::saturating_add)
+    }
+
+    /// The size of the objects whose records the log no longer has.
+    pub fn expired_bytes(&self, log: &TieredLog) -> u64 {
+        self.expired_objects(log).iter().map(|one| one.bytes).fold(0, u64::saturating_add)
+    }
+
+    fn expired_objects(&self, log: &TieredLog) -> &[TierObject] {
+        let below = if log.config.tier.is_given_up() { i64::MAX } else { log.log_start_offset };
+        &self.objects[..self.first_ending_after(below)]
     }
 
     /// The new log start offset if an earlier leader has deleted objects without this replica's knowledge: the end of the last hole
@@ -293,8 +297,7 @@ impl TierCatalogue {
     /// Deletes the objects below the log start offset, including those of diverged logs. Objects of later leader epochs are spared,
     /// because this leader may have been replaced.
     fn deletion(&self, log: &TieredLog, epoch: i32) -> Option<TierStep> {
-        let below = if log.config.tier.is_given_up() { i64::MAX } else { log.log_start_offset };
-        let objects = self.objects[..self.first_ending_after(below)].iter();
+        let objects = self.expired_objects(log).iter();
         let objects = objects.filter(|one| one.epoch <= epoch).take(DELETIONS_MAX);
         let mut names: Vec<String> = objects.map(TierObject::to_string).collect();
         let is_passed =

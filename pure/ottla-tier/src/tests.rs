@@ -200,7 +200,7 @@ fn a_store_without_any_of_the_tiered_records_gets_no_further_ones() {
     assert_eq!(listed(&[object(30..40, 5)], None).next_step(&log, LEADER), None);
     let catalogue = listed(&[object(20..30, 5), object(30..40, 5)], None);
     assert_eq!(
-        (catalogue.next_step(&log, LEADER), catalogue.bytes(&log)),
+        (catalogue.next_step(&log, LEADER), catalogue.stored_bytes()),
         (Some(TierStep::Evict), 20)
     );
 }

@@ -71,7 +71,7 @@ keys! {
         tier_generations: Vec<String> = "", Check::Any, "ottla.tier.generations", ClusterWide, Low;
         /// Time for which no object is deleted from the tier after this node has started, or after a copy of its cluster has used
         /// the bucket. It keeps a copy for a test from deleting the records of its original.
-        tier_delete_delay_ms: i64 = "43200000", at_least(0), "ottla.tier.delete.delay.ms", ReadOnly, Low;
+        tier_delete_delay_ms: i64 = "43200000", at_least(0), "ottla.tier.delete.delay.ms", ClusterWide, Low;
         /// Time in which the node reads all of its segments and its own files once, to find damage that no reader meets. -1
         /// turns this off.
         scrub_interval_ms: i64 = "604800000", at_least(-1), "ottla.scrub.interval.ms", ReadOnly, Medium;

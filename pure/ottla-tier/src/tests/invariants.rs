@@ -108,7 +108,7 @@ fn no_listing_fails_an_assertion() {
             for log in &logs {
                 let kind = catalogue.next_step(log, LEADER).as_ref().map(std::mem::discriminant);
                 kinds.extend(kind.filter(|kind| !kinds.contains(kind)));
-                let _never_overflows = catalogue.bytes(log);
+                let _never_overflows = (catalogue.stored_bytes(), catalogue.expired_bytes(log));
                 assert_eq!(catalogue.evicted(log).last().copied(), catalogue.evictable(log));
             }
         }

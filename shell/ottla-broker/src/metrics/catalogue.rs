@@ -325,7 +325,7 @@ catalogue! {
         TIER_FAILURES: Counter[] = "ottla_tier_failures_total";
         /// Age of the oldest segment that waits for its upload by this node; 0 if none does.
         TIER_WAITING: Gauge[] = "ottla_tier_waiting_seconds";
-        /// Bytes of records in the tier, of the partitions that this node leads.
+        /// Bytes in the bucket of the partitions that this node leads, also expired ones. One broker adds deleted topics.
         TIER_SIZE: Gauge[topic] = "ottla_tier_size_bytes";
         /// Memory that readers of the tier use.
         TIER_CACHE: Gauge[] = "ottla_tier_cache_bytes";

@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ottla_env::{Env, MonoTime, Task};
+use ottla_protocol::Uuid;
 use ottla_tier::{TierPermissions, TierStep, TieredLog};
 use parking_lot::Mutex;
 
@@ -32,6 +33,8 @@ pub struct TierDriver<E: Env> {
     replicas: Mutex<BTreeMap<PartitionKey, ReplicaSchedule>>,
     /// The error, while the objects of deleted topics cannot be removed.
     sweep_fault: Mutex<Option<String>>,
+    /// The bytes of the deleted topics whose objects must stay for now, as of the last sweep. Only one broker counts them.
+    deleted_bytes: Mutex<BTreeMap<Uuid, u64>>,
 }
 
 /// The schedule and the backoffs of one replica's steps.
@@ -76,8 +79,8 @@ struct TierBackoff {
 
 impl<E: Env> TierDriver<E> {
     pub fn new(tier: Arc<NodeTier<E>>, registry: Arc<PartitionRegistry<E>>) -> Arc<Self> {
-        let (replicas, sweep_fault) = Default::default();
-        Arc::new(TierDriver { tier, registry, replicas, sweep_fault })
+        let (replicas, sweep_fault, deleted_bytes) = Default::default();
+        Arc::new(TierDriver { tier, registry, replicas, sweep_fault, deleted_bytes })
     }
 
     /// The driver gets a thread of its own, so that the checksums of uploads delay no client.

@@ -100,6 +100,12 @@ impl<E: Env> TierOwnership<E> {
         others.map(|broker| (broker.id, broker.incarnation_id)).collect()
     }
 
+    /// Whether this node is the unfenced broker with the lowest id, which reports what belongs to no broker.
+    pub(crate) fn is_first_broker(&self) -> bool {
+        let image = self.host.image().unwrap_or_default();
+        image.live_brokers().map(|broker| broker.id).min() == Some(self.node_id)
+    }
+
     /// Whether the cluster has this topic, on any broker. `None` once the node is gone.
     pub(crate) fn has_topic(&self, id: Uuid) -> Option<bool> {
         Some(self.host.image()?.topics.by_id(id).is_some())
@@ -332,8 +338,13 @@ impl<E: Env> NodeTier<E> {
     }
 
     fn has_started_recently(&self) -> bool {
+        !self.remaining_delay().is_zero()
+    }
+
+    /// The time for which deletions must still wait because this node has started.
+    pub(crate) fn remaining_delay(&self) -> Duration {
         let delay = milliseconds(self.bucket.config.get().ottla.tier_delete_delay_ms);
-        self.env.now().since(self.ownership.began) < delay
+        delay.saturating_sub(self.env.now().since(self.ownership.began))
     }
 
     /// Whether the list of live brokers can be trusted. If this cluster was cloned from a running one, the original's brokers

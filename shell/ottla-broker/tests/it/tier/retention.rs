@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_client::admin::{ConfigChange, Resource};
 use ottla_protocol::ErrorCode;
 
 use super::site::*;
@@ -155,4 +156,34 @@ fn the_objects_of_a_deleted_topic_go_also_after_a_restart() {
         site.until("the former objects go", are_gone).await;
         site.assert_all_serve(0).await;
     });
+}
+
+#[test]
+fn deletions_that_wait_after_a_start_are_reported_and_follow_a_new_delay() {
+    for is_deleted in [false, true] {
+        on_site(ONE, &[], async |site| {
+            site.create(&[TIERED, EVICT_ALL]).await;
+            site.write(12).await;
+            site.until_evicted(12).await;
+            site.stop(0).await;
+            site.start(0).await;
+            let notes = async || site.admin().cluster_status().await.unwrap().notes().concat();
+            assert_eq!(notes().await, "");
+            match is_deleted {
+                true => site.admin().delete_topic(&site.topic.into()).await.unwrap(),
+                false => drop(site.admin().delete_records(&site.partition(), 12).await.unwrap()),
+            }
+            let is_noted = async || notes().await.contains("has 1 MiB for another 11 h");
+            site.until("health notes the wait", is_noted).await;
+            // Only a listing has the sizes of the objects' indexes.
+            let stored = site.store.bucket.objects();
+            let listed = site.objects().iter().map(|(name, _)| stored[name].len()).sum();
+            let bytes = if is_deleted { listed } else { 12 * BATCH_BYTES };
+            assert_eq!(site.metric(0, "ottla_tier_size_bytes").await, bytes as f64);
+            let change = ConfigChange::Set("ottla.tier.delete.delay.ms".into(), "0".into());
+            site.admin().alter_configs(&Resource::Broker(None), &[change], false).await.unwrap();
+            site.until("the objects go", async || site.objects().is_empty()).await;
+            assert_eq!(notes().await, "");
+        });
+    }
 }

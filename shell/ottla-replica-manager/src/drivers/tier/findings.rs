@@ -7,7 +7,7 @@ use ottla_client::admin::health::NOTE_PREFIX;
 use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
-use ottla_tier::TieredLog;
+use ottla_tier::{TierCatalogue, TieredLog};
 
 use super::TierDriver;
 use crate::durations::rough;
@@ -26,7 +26,8 @@ impl<E: Env> TierDriver<E> {
                 rough(*age)
             )
         });
-        if self.tier.ownership.other_generation().is_some() && self.tiered().next().is_some() {
+        let has_objects = self.tiered().next().is_some() || !self.deleted_bytes.lock().is_empty();
+        if self.tier.ownership.other_generation().is_some() && has_objects {
             found.push(NodeFinding {
                 problem: format!(
                     "{NOTE_PREFIX}deletions in the tier wait, because another cluster with this id has used it within \
@@ -54,8 +55,35 @@ impl<E: Env> TierDriver<E> {
         for (partition, log) in self.tiered() {
             self.find_in(&partition, &log, &mut found);
         }
+        found.extend(self.delayed_deletions());
         found.truncate(FINDINGS_MAX);
         found
+    }
+
+    /// Notes the topics with objects that would be deleted if this node had run for longer.
+    ///
+    /// While another cluster is known to use the bucket, the objects may be that cluster's records. The advice to end the wait
+    /// would delete them, so there is no such note then.
+    fn delayed_deletions(&self) -> Vec<NodeFinding> {
+        let delay = self.tier.remaining_delay();
+        if delay.is_zero() || self.tier.ownership.other_generation().is_some() {
+            return Vec::new();
+        }
+        let kept = |partition: &HostedPartition<E>| self.tier.keeps_objects(partition.topic_id());
+        let topics = self.sum_by_topic(|partition, catalogue, log| match kept(partition) {
+            true => catalogue.expired_bytes(log),
+            false => 0,
+        });
+        let waiting = topics.into_iter().filter(|(_, bytes)| *bytes > 0);
+        let findings = waiting.map(|(topic, bytes)| NodeFinding {
+            problem: format!(
+                "{NOTE_PREFIX}deletions in the tier wait after a node's start, in case the node is a copy. If this cluster is no \
+                 copy and has none, not even a stopped one, `ottla config set ottla.tier.delete.delay.ms=0` frees these objects now. \
+                 Unset it when the bucket has shrunk"
+            ),
+            place: format!("{topic} has {} MiB for another {}", bytes.div_ceil(1 << 20), rough(delay)),
+        });
+        findings.collect()
     }
 
     /// How long the oldest segment has been waiting for its upload, and its partition.
@@ -69,12 +97,24 @@ impl<E: Env> TierDriver<E> {
         Some((Duration::from_millis(age_ms.unsigned_abs()), partition.log.id().to_string()))
     }
 
-    /// The bytes in the tier of the partitions that this node leads, by topic.
+    /// The bytes in the bucket of the partitions that this node leads, by topic.
     pub fn topic_bytes(&self) -> BTreeMap<Str, u64> {
+        self.sum_by_topic(|_, catalogue, _| catalogue.stored_bytes())
+    }
+
+    /// Sums up `bytes` over the partitions that this node leads, and adds the deleted topics whose objects are kept.
+    fn sum_by_topic(
+        &self,
+        bytes: impl Fn(&HostedPartition<E>, &TierCatalogue, &TieredLog) -> u64,
+    ) -> BTreeMap<Str, u64> {
         let mut sums = BTreeMap::new();
         for (partition, log) in self.tiered().filter(|(partition, _)| partition.is_leader()) {
-            let bytes = self.tier.of(partition.log.id()).known.lock().catalogue.bytes(&log);
+            let objects = self.tier.of(partition.log.id());
+            let bytes = bytes(&partition, &objects.known.lock().catalogue, &log);
             *sums.entry(partition.topic().clone()).or_default() += bytes;
+        }
+        for (id, bytes) in self.deleted_bytes.lock().iter() {
+            sums.insert(format!("deleted:{id}").into(), *bytes);
         }
         sums
     }

@@ -4,6 +4,7 @@
 //!
 //! Each sweep also renews the node's claim, an object that shows copies of this cluster that it still uses the bucket.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,13 +22,20 @@ impl<E: Env> TierDriver<E> {
         let bucket = &self.tier.bucket;
         let mut due = env.now();
         let mut retry = TierBackoff::default();
+        let mut delay_ms = bucket.config.get().ottla.tier_delete_delay_ms;
         loop {
+            let former_ms =
+                std::mem::replace(&mut delay_ms, bucket.config.get().ottla.tier_delete_delay_ms);
+            if former_ms != delay_ms {
+                due = env.now();
+            }
             let has_failed = bucket.fault.lock().is_some() || retry.count > 0;
             let has_news = self.registry.node_wide().deleted_topics.lock().first().is_some();
             let has_news = has_news
                 || !self.tier.ownership.has_claim().await
                 || !self.tier.are_claims_checked();
             if env.now() >= retry.until && (env.now() >= due || has_failed || has_news) {
+                let former_bytes = self.deleted_bytes.lock().clone();
                 let fault = self.sweep().await.err().map(|fault| fault.to_string());
                 let former = std::mem::replace(&mut *self.sweep_fault.lock(), fault.clone());
                 match fault {
@@ -39,6 +47,10 @@ impl<E: Env> TierDriver<E> {
                     }
                     None => {
                         (due, retry) = (env.now() + self.sweep_pause(), TierBackoff::default());
+                        // Another broker may be deleting the objects that were just counted.
+                        if *self.deleted_bytes.lock() != former_bytes {
+                            due = due.min(env.now() + RECOUNT_PAUSE);
+                        }
                         if former.is_some() {
                             tracing::info!("the tier at {} works again", bucket.store.url());
                         }
@@ -84,6 +96,7 @@ impl<E: Env> TierDriver<E> {
             }
             deleted.lock().remove(&id);
         }
+        let mut deleted_bytes = BTreeMap::new();
         for mark in bucket.list_all(&marks, None).await? {
             let name = mark.name.rsplit('/').next().unwrap_or_default();
             let Ok(id) = name.trim_end_matches(MARK_SUFFIX).parse() else { continue };
@@ -93,12 +106,19 @@ impl<E: Env> TierDriver<E> {
                 Some(false) if !self.tier.keeps_objects(id) => {
                     self.delete_folder(&format!("{root}/{id}")).await?;
                 }
+                Some(false) if self.tier.ownership.is_first_broker() => {
+                    let objects = bucket.list_all(&format!("{root}/{id}"), None).await?;
+                    deleted_bytes.insert(id, objects.iter().map(|one| one.bytes).sum());
+                    continue;
+                }
                 _ => continue,
             }
             if self.tier.env.wall_ms().saturating_sub(mark.modified_ms) > MARK_KEPT_MS {
                 bucket.delete(&[mark.name]).await?;
             }
         }
+        deleted_bytes.retain(|_, bytes| *bytes > 0);
+        *self.deleted_bytes.lock() = deleted_bytes;
         Ok(())
     }
 
@@ -127,3 +147,4 @@ const SWEEP_PAUSE: Duration = Duration::from_secs(600);
 const MARK_SUFFIX: &str = ".deleted";
 /// How long a deletion mark is kept, because an upload whose response was lost may take effect late.
 const MARK_KEPT_MS: i64 = 3_600_000;
+const RECOUNT_PAUSE: Duration = Duration::from_secs(5);
