@@ -1,5 +1,5 @@
 //! The final check of a one-off mirror (one that ends when it has caught up). It describes each topic's copy in the target cluster,
-//! and checks that the target still has the records of earlier runs. It reads only a few records, while `verify` reads all.
+//! and checks that the target still has the records of earlier runs. It usually reads only a few records, while `verify` reads all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,7 +10,7 @@ use ottla_client::copying::comparison::{setting_differences, shape_differences};
 use ottla_client::copying::description::{
     DescribedSettings, TIERED, TopicDescription, compared_keys,
 };
-use ottla_client::copying::walk::{RecordWalk, first_record, leader, offsets};
+use ottla_client::copying::walk::{RecordWalk, digest_of, first_record, leader, offsets};
 use ottla_client::{Client, Isolation, Lane, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::messages::DescribeLogDirsRequest;
@@ -24,6 +24,7 @@ use crate::offset_map::OffsetMap;
 use crate::other_writers::{WriterCheck, copy_again};
 use crate::report::MirrorVerdict::{self, Differs, Fault};
 use crate::report::{MirrorLine, counted};
+use crate::restored::is_compacted;
 use crate::route::CopyRoute;
 
 pub(crate) type PartitionLogs = BTreeMap<TopicPartition, Range<i64>>;
@@ -176,10 +177,11 @@ pub(crate) async fn missing_copies<E: Env>(
         return Ok(Some((Fault, fault)));
     }
     // A restore of the source may bring back records that are older than all copies.
-    let before_copies = source.start..map.first_source().unwrap_or(source.start);
+    let first_copied = map.first_source().unwrap_or(source.start);
     if context.options.until_caught_up
-        && let Some(offset) =
-            first_record(&context.source, &route.source, before_copies).await.map_err(Source)?
+        && let Some(offset) = first_needed(&context.source, &route.source, source, first_copied)
+            .await
+            .map_err(Source)?
     {
         return Ok(Some((
             Fault,
@@ -224,6 +226,36 @@ pub(crate) async fn missing_copies<E: Env>(
         route.source
     );
     Ok((expired > 0).then_some((Differs, detail)))
+}
+
+/// The offset of the first record of a `log` below `end` that a complete copy must have.
+///
+/// Each replica of a compacted topic is cleaned at its own time. So after a change of leader, the source can have records again that
+/// the mirror never saw. They do not count if a later record has their key, or if they are tombstones.
+async fn first_needed<E: Env>(
+    client: &Client<E>,
+    of: &TopicPartition,
+    log: &Range<i64>,
+    end: i64,
+) -> Result<Option<i64>> {
+    let first = first_record(client, of, log.start..end).await?;
+    if first.is_none() || !is_compacted(client, of).await? {
+        return Ok(first);
+    }
+    let mut current = BTreeMap::new();
+    let mut walk = RecordWalk::new(client, of, log.clone());
+    while let Some(record) = walk.next().await? {
+        let key = digest_of(&record.key);
+        if record.offset < end && record.value.is_some() {
+            current.insert(key, record.offset);
+        } else {
+            current.remove(&key);
+        }
+        if record.offset >= end && current.is_empty() {
+            break;
+        }
+    }
+    Ok(current.into_values().min())
 }
 
 /// Whether a log is large enough that `retention.bytes` may have removed records from it. Retention never leaves less than the limit.

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use ottla_client::copying::description::{TOPICS, compared_keys, describe};
 use ottla_client::copying::walk::{RecordWalk, offset};
-use ottla_client::{Isolation, OffsetSpec, Result};
+use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::records::Record;
 
@@ -31,7 +31,8 @@ pub(crate) async fn match_records<E: Env>(
     offsets: Range<i64>,
     mut former: FormerCopies,
 ) -> Result<MatchOutcome> {
-    if !former.has_matched && is_compacted(context, route).await? {
+    // A compacted topic is copied again. That sets each key back to its restored value, and the cleaner removes the former copies.
+    if !former.has_matched && is_compacted(&context.target, &route.target).await? {
         return Ok(copy_from(offsets.start));
     }
     let mut originals = RecordWalk::new(&context.source, &route.source, offsets);
@@ -65,11 +66,10 @@ pub(crate) fn copy_from(next: i64) -> MatchOutcome {
     MatchOutcome::Decided { runs: Vec::new(), next, former: None }
 }
 
-/// A compacted topic is copied again. That sets each key back to its restored value, and the cleaner removes the former copies.
-async fn is_compacted<E: Env>(context: &MirrorContext<E>, route: &CopyRoute) -> Result<bool> {
-    let name = std::slice::from_ref(&route.target.topic);
+pub(crate) async fn is_compacted<E: Env>(client: &Client<E>, of: &TopicPartition) -> Result<bool> {
+    let name = std::slice::from_ref(&of.topic);
     let settings =
-        describe(&context.target, TOPICS, name, Some(&compared_keys())).await?.pop().transpose()?;
+        describe(client, TOPICS, name, Some(&compared_keys())).await?.pop().transpose()?;
     Ok(settings.is_some_and(|settings| settings.has_policy("compact")))
 }
 

@@ -1,5 +1,6 @@
 //! The dry run, and the comparison of both sides.
 
+use ottla_client::admin::Resource;
 use ottla_client::{ProducerRecord, TopicPartition};
 use ottla_mirror::{MirrorOptions, MirrorReport, MirrorVerdict, dry_run, verify};
 
@@ -382,4 +383,35 @@ async fn faults((source, target): (&Site<'_>, &Site<'_>)) -> Vec<String> {
         .filter(|one| one.verdict == MirrorVerdict::Fault)
         .map(|one| one.detail)
         .collect()
+}
+
+#[test]
+fn replaced_values_that_only_the_next_leader_has_are_not_missing() {
+    run(30, 3, async |sim, source, target| {
+        let table = [
+            ("cleanup.policy", "compact"),
+            ("segment.ms", "1000"),
+            ("min.cleanable.dirty.ratio", "0"),
+        ];
+        source.create("table", 1, &table).await;
+        let described = source.admin().describe_topic(&"table".into()).await.unwrap();
+        let leader = described.partitions[0].leader;
+        source.set(Resource::Broker(Some(leader)), "log.cleaner.threads", "1").await;
+        source.set(Resource::Broker(None), "log.cleaner.threads", "0").await;
+        sim.sleep(std::time::Duration::from_secs(20)).await;
+        for _ in 0..3 {
+            source.write("table", 0..10).await;
+            sim.sleep(std::time::Duration::from_secs(20)).await;
+        }
+        let offsets = Vec::from_iter(source.read("table").await.iter().map(|one| one.offset));
+        assert!(offsets[0] > 0, "the leader has cleaned its log: {offsets:?}");
+        catch_up((source, target), all_topics()).await;
+        let at = usize::try_from(leader).unwrap() - 1;
+        sim.kill(&source.machine(at));
+        sim.sleep(std::time::Duration::from_secs(20)).await;
+        source.restart(at).await;
+        assert_eq!(source.read("table").await[0].offset, 0, "the next leader has not");
+        catch_up((source, target), all_topics()).await;
+        assert_eq!(faults((source, target)).await, [""; 0]);
+    });
 }
