@@ -22,6 +22,8 @@ pub(super) struct SheetColumn {
     /// False if the schema takes no empty text, as for an enum.
     pub(super) is_free_text: bool,
     has_numbers: bool,
+    /// The column is text, but all its cells so far are `t` or `f`.
+    may_be_flag: bool,
     first_lost_empty: Option<(u64, String)>,
     /// The row number and the text of the first cell that was read as text.
     first_text: Option<(u64, String)>,
@@ -55,6 +57,7 @@ impl SheetColumn {
             has_empty_texts: false,
             is_free_text: true,
             has_numbers: false,
+            may_be_flag: false,
             first_lost_empty: None,
             first_text: None,
             first_ambiguous: None,
@@ -110,6 +113,7 @@ impl SheetColumn {
             self.has_numbers = count(InferredCell::Number) > 0 && !is_quoted_text;
             self.first_ambiguous = first(InferredCell::Ambiguous);
             self.first_text = first(InferredCell::Text);
+            self.may_be_flag = cells.iter().all(is_letter);
         }
         self.cells = CellType::Guessed(guess);
     }
@@ -192,6 +196,8 @@ impl SheetColumn {
                 self.has_numbers = self.has_numbers
                     || cell.starts_with(|first: char| first.is_ascii_digit())
                         && json::is_number(cell);
+                self.may_be_flag =
+                    self.may_be_flag && (matches!(cell, "t" | "f") || is_null_word(cell));
                 json::push_string(out, cell);
                 return Ok(());
             }
@@ -247,6 +253,9 @@ impl SheetColumn {
             Some(format!("column {name}: cells such as {cell} in row {row} {outcome}"))
         };
         let mixed = match self.cells {
+            _ if self.may_be_flag => {
+                about(&self.first_text, "stay text; --type with the type boolean makes them false")
+            }
             CellType::Guessed(ColumnType::Text | ColumnType::Auto) if !self.has_numbers => None,
             CellType::Guessed(ColumnType::Text) => about(
                 &self.first_text,

@@ -304,6 +304,12 @@ fn plan_and_notes(text: &str, options: LoadOptions) -> Vec<String> {
 }
 
 #[test]
+fn a_flag_that_is_never_set_gets_a_note() {
+    let notes = plan_and_notes("id,active,deleted\n1,t,f\n2,f,NA\n", csv());
+    assert!(notes.last().unwrap().ends_with("the type boolean makes them false"), "{notes:?}");
+}
+
+#[test]
 fn a_column_has_one_type_and_the_plan_names_it() {
     let table = ",zip,excel,pg,n,name,version,day,code\n\
         0,50667,TRUE,t,1,NULL,2026.1.5,3.4.2026,\"7\"\n1,01067,False,f,NULL,\"NULL\",2026.2.1,NA,\"8\"\n";
