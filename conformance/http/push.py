@@ -146,13 +146,38 @@ def a_bad_record_stops_no_other(scene: Scene) -> None:
     bodies = scene.bodies()
     assert set(map(int, bodies)) == set(range(1000)) and (bodies.count("100"), bodies.count("500")) == (1, 10)
     assert scene.dead_letters(4) == ["100", "300", "500", "700"]
+    headers = {letter["value"]: str(letter["headers"]) for letter in records(scene.node.address, f"dlq.{scene.topic}")}
+    assert "answers 422" in headers["100"] and "answers 502" in headers["300"] and "hunter2" not in str(headers), headers
 
 
 def a_run_of_bad_records_blocks_no_good_one(scene: Scene) -> None:
-    scene.receiver.answer = lambda handler, request: handler.reply(422 if int(request.body) < 100 else 204)
+    scene.receiver.answer = lambda handler, request: handler.reply(400 if int(request.body) < 100 else 204)
     scene.receiver.start()
     scene.produce(*range(300))
     assert "200 accepted, 0 released, 100 rejected" in scene.push()
+
+
+def an_invalid_record_of_each_key_blocks_none(scene: Scene) -> None:
+    scene.receiver.answer = lambda handler, request: handler.reply(422 if request.body == "invalid" else 204)
+    scene.receiver.start()
+    scene.produce(*(f"{key}:{value}" for value in ["invalid", "good"] for key in range(12)), flags="-K :")
+    assert "12 accepted, 0 released, 12 rejected" in scene.push()
+    scene.produce(*["invalid"] * 100, "good")
+    done = attempt(scene.words("--exit"))
+    assert done.returncode == 1 and "100 records in a row" in done.stderr and "1 accepted, 0 released, 100 rejected" in done.stderr, done
+
+
+def a_record_that_is_wanted_later_loses_no_delivery(scene: Scene) -> None:
+    is_back = threading.Event()
+    scene.configure(f"share.record.lock.duration.ms={LOCK_MS} share.delivery.count.limit=2")
+    scene.receiver.answer = lambda handler, request: handler.reply(503 if request.body == "paid" and not is_back.is_set() else 204)
+    scene.receiver.start()
+    scene.produce(*(f"{key}:{'viewed' if key % 10 else 'paid'}" for key in range(50)), "0:shipped", flags="-K :")
+    with scene.pushing("--exit") as pusher:
+        assert pusher.line("warning: paused"), pusher.log
+        assert (scene.bodies().count("viewed"), scene.bodies().count("shipped")) == (45, 0)
+        is_back.set()
+        finish(pusher, 51)
 
 
 def a_retry_keeps_the_order_of_its_key(scene: Scene) -> None:
@@ -366,6 +391,8 @@ CHECKS: list[Callable[[Scene], None]] = [
     a_renewed_login_loses_no_lock,
     a_paused_worker_leaves_its_records_to_another,
     a_run_of_bad_records_blocks_no_good_one,
+    an_invalid_record_of_each_key_blocks_none,
+    a_record_that_is_wanted_later_loses_no_delivery,
     a_retry_keeps_the_order_of_its_key,
     a_stopped_run_fails,
     a_receiver_that_is_gone_gets_no_more,

@@ -2,6 +2,7 @@
 //! topic.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::records::{
@@ -14,6 +15,8 @@ use crate::reading::{LogReading, UNPACKED_BYTES_MAX};
 const PREFIX: &[u8] = b"__dlq.errors.";
 /// The header that Ottla adds to a dead letter without a key and a value.
 const FINGERPRINT: &[u8] = b"__dlq.errors.fingerprint";
+/// The header that Ottla adds if the worker has given a reason.
+const REASON: &[u8] = b"__dlq.errors.reason";
 /// Upper bounds for the encoding overhead of a record (lengths, timestamp and offset), and (next constant) of a header.
 const RECORD_OVERHEAD: usize = 40;
 const HEADER_OVERHEAD: usize = 10;
@@ -24,6 +27,8 @@ pub struct DeadRange {
     pub offsets: Range<i64>,
     pub deliveries: i16,
     pub cause: DeadLetterCause,
+    /// What the worker has said about the last failure. It is not stored, so a new leader does not know it.
+    pub reason: Option<Arc<str>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,6 +143,7 @@ impl DeadLetterBatch {
         let own = copy.filter(|_| self.keeps_headers).into_iter().flat_map(RecordRef::headers);
         let mut headers: Vec<_> = own.filter(|(name, _)| !name.starts_with(PREFIX)).collect();
         headers.extend(added.map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))));
+        headers.extend(range.reason.iter().map(|text| (REASON, Some(text.as_bytes()))));
         let (key, value) = copy.map_or((None, None), |record| (record.key, record.value));
         // A redrive must read such a record from its topic, where another record may have its offset by then.
         let fingerprint = match record {

@@ -102,7 +102,8 @@ impl SharedQueue {
         let finished = self.spans.start() + sums.finished;
         let begun = sums.held + sums.persisting + sums.backing_off;
         let waiting = sums.delayed + sums.blocked + sums.archiving;
-        QueueWork { finished, ready: (upper - finished - begun - waiting).max(0), begun }
+        let ready = (upper - finished - begun - waiting).max(0);
+        QueueWork { finished, ready, begun, blocked: sums.blocked }
     }
 
     /// The count of removed records that is stored with each write.

@@ -21,8 +21,8 @@ pub struct StallClock {
     slowest_ms: i64,
 }
 
-/// One sample of a share partition. Records that wait for their time or for their key are not due, and are left out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// One sample of a share partition. Records that wait for their time are left out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueWork {
     /// The start offset, plus the finished records after it.
     pub finished: i64,
@@ -30,6 +30,8 @@ pub struct QueueWork {
     pub ready: i64,
     /// The records that workers hold, or that wait for their next delivery.
     pub begun: i64,
+    /// The records that wait for an earlier one of their key. They are no work by themselves, because that one may be delayed.
+    pub blocked: i64,
 }
 
 impl StallClock {
@@ -81,7 +83,7 @@ mod tests {
     fn stalls(work_at: impl Fn(i64) -> (i64, i64)) -> Vec<i64> {
         let work = |second| {
             let (finished, ready) = work_at(second);
-            QueueWork { finished, ready, begun: 0 }
+            QueueWork { finished, ready, ..QueueWork::default() }
         };
         let mut clock = StallClock::new(0, work(0));
         let mut was_stalled = false;

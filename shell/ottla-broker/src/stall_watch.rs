@@ -4,7 +4,7 @@
 //! fetch. A worker that hangs in a job still sends heartbeats and never fetches again, so after a restart or a change of leader no
 //! leader knows of it. The group coordinator therefore checks the stored state of the share groups that have members.
 //!
-//! A worker with long jobs serves its partitions in turn, so each of them stands still for a while. That is a problem only if the
+//! A worker with long jobs serves its partitions in turn, so each of them stands still for a while. The metric counts them only if the
 //! group finishes no job anywhere, which a leader learns from the stored state too.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +68,7 @@ async fn moving_groups<E: Env>(
         let now_ms = node.partitions.node_wide().now_ms();
         for (key, finished) in some.iter().zip(sums) {
             let Some(finished) = finished else { continue };
-            let work = QueueWork { finished, ready: 1, begun: 0 };
+            let work = QueueWork { finished, ready: 1, ..QueueWork::default() };
             let clock = clocks.entry(key.clone()).or_insert(StallClock::new(now_ms, work));
             if clock.sample(now_ms, work, node.queues.lock_ms(&key.0).into()).is_none() {
                 moving.insert(key.0.clone());
@@ -117,7 +117,11 @@ async fn stored_stalls<E: Env>(
                     let Some(progress) = QueueProgress::among(&one.unknown_tagged_fields) else {
                         continue;
                     };
-                    let work = QueueWork { finished: progress.finished, ready: one.lag, begun: 0 };
+                    let work = QueueWork {
+                        finished: progress.finished,
+                        ready: one.lag,
+                        ..QueueWork::default()
+                    };
                     let partition = one.partition_index;
                     let key =
                         ShareStateKey { group: group.clone(), topic_id: topic.topic_id, partition };

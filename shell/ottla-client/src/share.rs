@@ -239,6 +239,16 @@ impl<E: Env> ShareConsumer<E> {
         self.queue(&record, ShareAck::Reject);
     }
 
+    /// Like [`Self::release`]. If this was the last delivery, Ottla adds the reason to the dead letter.
+    pub fn release_with_reason(&mut self, record: LockedRecord, reason: &str) {
+        self.queue_ack(&record, QueuedAck::of(&record, ShareAck::Release).with_reason(reason));
+    }
+
+    /// Like [`Self::reject`]. Ottla adds up to 300 characters of the reason to the dead letter, as the header `__dlq.errors.reason`.
+    pub fn reject_with_reason(&mut self, record: LockedRecord, reason: &str) {
+        self.queue_ack(&record, QueuedAck::of(&record, ShareAck::Reject).with_reason(reason));
+    }
+
     /// Lets the lock on a record begin again (KIP-1222), with the next commit or poll. Needs Kafka 4.2.
     pub fn renew(&mut self, record: &mut LockedRecord) {
         self.serial += 1;
@@ -282,7 +292,10 @@ impl<E: Env> ShareConsumer<E> {
     }
 
     fn queue(&mut self, record: &LockedRecord, ack: ShareAck) {
-        let queued = QueuedAck::of(record, ack);
+        self.queue_ack(record, QueuedAck::of(record, ack));
+    }
+
+    fn queue_ack(&mut self, record: &LockedRecord, queued: QueuedAck) {
         let origin = &record.origin;
         match self.sessions.get_mut(&origin.broker).filter(|one| one.number == origin.session) {
             Some(session) => session.acks.push(origin.partition, queued),

@@ -861,6 +861,38 @@ impl FieldContent for LeaseField {
     }
 }
 
+/// Why the worker rejects or releases these records. It becomes a header of their dead letters.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FailureReason {
+    pub reason: String,
+}
+
+impl FailureReason {
+    pub const TAG: u32 = 10001;
+
+    #[inline]
+    pub fn field(&self) -> RawTaggedField {
+        content::field(Self::TAG, std::slice::from_ref(self))
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<Self> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+impl FieldContent for FailureReason {
+    fn put(&self, out: &mut Encoder) {
+        self.reason.put(out);
+    }
+
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            reason: FieldContent::take(rest)?,
+        })
+    }
+}
+
 /// A topic that is new to the group starts at its first record, unless the group sets `share.auto.offset.reset`.
 #[derive(Debug)]
 pub enum FromBeginning {}

@@ -1,6 +1,7 @@
 //! Acknowledgements. Those of one request for one partition are applied atomically: all or none.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
@@ -18,13 +19,18 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
+/// A longer reason is cut, because the leader keeps it in memory.
+const REASON_CHARS_MAX: usize = 300;
+
 /// Acknowledgements as a client sends them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AckRange {
     pub first: i64,
     pub last: i64,
     /// One type for all offsets, or one for each.
     pub types: Vec<i8>,
+    /// Why the records have failed, for their dead letters.
+    pub reason: Option<String>,
 }
 
 impl AckRange {
@@ -35,7 +41,7 @@ impl AckRange {
     pub fn check(ranges: &[AckRange], renews: bool) -> Result<(), QueueRefusal> {
         let mut previous = -1;
         let known = GAP..=if renews { RENEW } else { REJECT };
-        for AckRange { first, last, types } in ranges {
+        for AckRange { first, last, types, .. } in ranges {
             let is_valid = previous <= *first
                 && first <= last
                 && (types.len() == 1
@@ -70,9 +76,11 @@ impl SharedQueue {
         holder: LockHolder,
         ranges: &[AckRange],
     ) -> Result<bool, QueueRefusal> {
-        let mut held: Vec<(OffsetSpan, i8, i64)> = Vec::new();
+        let mut held: Vec<(OffsetSpan, i8, i64, Option<Arc<str>>)> = Vec::new();
         for range in ranges.iter().filter(|range| range.last >= self.spans.start()) {
             self.check_bounds(range)?;
+            let shortened = |text: &String| String::from_iter(text.chars().take(REASON_CHARS_MAX));
+            let reason = range.reason.as_ref().map(shortened).map(Arc::from);
             for (offsets, kind) in range.runs() {
                 if kind == RENEW && !self.rules.may_renew {
                     return Err(invalid_state("The group does not allow locks to be renewed."));
@@ -82,13 +90,13 @@ impl SharedQueue {
                         return Err(invalid_state("The request acknowledges a record twice."));
                     }
                     let until_ms = lock_of(&span, holder)?;
-                    held.push((span, kind, until_ms));
+                    held.push((span, kind, until_ms, reason.clone()));
                 }
             }
         }
-        let must_wait = held.iter().any(|(_, kind, _)| *kind != RENEW);
-        for (span, kind, until_ms) in held {
-            self.carry_out(holder, span, kind, until_ms);
+        let must_wait = held.iter().any(|(_, kind, ..)| *kind != RENEW);
+        for (span, kind, until_ms, reason) in held {
+            self.carry_out(holder, span, kind, until_ms, reason);
         }
         Ok(must_wait && !planted(Plant::ShareAcceptAnsweredEarly))
     }
@@ -104,7 +112,14 @@ impl SharedQueue {
         }
     }
 
-    fn carry_out(&mut self, holder: LockHolder, span: OffsetSpan, kind: i8, until_ms: i64) {
+    fn carry_out(
+        &mut self,
+        holder: LockHolder,
+        span: OffsetSpan,
+        kind: i8,
+        until_ms: i64,
+        reason: Option<Arc<str>>,
+    ) {
         let OffsetSpan { offsets, count, .. } = span;
         let if_unwritten = IfUnwritten::HoldAgain { holder, until_ms };
         let records = length(&offsets);
@@ -118,7 +133,13 @@ impl SharedQueue {
             }
             REJECT => {
                 self.totals.rejected += records;
-                return self.give_up(offsets, count, DeadLetterCause::Rejected, if_unwritten);
+                return self.give_up(
+                    offsets,
+                    count,
+                    DeadLetterCause::Rejected,
+                    reason,
+                    if_unwritten,
+                );
             }
             RELEASE => {
                 self.totals.released += records;
@@ -127,6 +148,7 @@ impl SharedQueue {
                         offsets,
                         count,
                         DeadLetterCause::DeliveryLimit,
+                        reason,
                         if_unwritten,
                     );
                 }
@@ -138,7 +160,7 @@ impl SharedQueue {
             }
             _ => ARCHIVED,
         };
-        self.settle(SpanChange { offsets, count, state, cause: None, if_unwritten });
+        self.settle(SpanChange { offsets, count, state, cause: None, reason: None, if_unwritten });
     }
 }
 

@@ -3,6 +3,7 @@
 //! topic for such a record (KIP-1191).
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::write::{ARCHIVED, ARCHIVING, IfUnwritten, SpanChange};
 use super::{SharedQueue, length};
@@ -37,13 +38,14 @@ impl SharedQueue {
             let rest = start.saturating_add_unsigned(written);
             self.dead.remove(&start);
             if rest < end {
-                self.dead.insert(rest, DeadRange { offsets: rest..end, ..*range });
+                self.dead.insert(rest, DeadRange { offsets: rest..end, ..range.clone() });
             }
             self.unwritten.push(SpanChange {
                 offsets: start..rest,
                 count: range.deliveries,
                 state: ARCHIVED,
                 cause: None,
+                reason: None,
                 if_unwritten: IfUnwritten::Repeat,
             });
         }
@@ -54,10 +56,11 @@ impl SharedQueue {
         offsets: Range<i64>,
         count: i16,
         cause: DeadLetterCause,
+        reason: Option<Arc<str>>,
         if_unwritten: IfUnwritten,
     ) {
         let state = if self.rules.has_dead_letters { ARCHIVING } else { ARCHIVED };
-        self.settle(SpanChange { offsets, count, state, cause: Some(cause), if_unwritten });
+        self.settle(SpanChange { offsets, count, state, cause: Some(cause), reason, if_unwritten });
     }
 
     /// Finishes offsets that have no record to deliver. Offsets that a consumer has acquired are left unchanged.
@@ -91,6 +94,7 @@ impl SharedQueue {
                     span.offsets,
                     span.count,
                     DeadLetterCause::TimeToLive,
+                    None,
                     IfUnwritten::Repeat,
                 );
             }

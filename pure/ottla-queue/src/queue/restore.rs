@@ -88,8 +88,10 @@ impl SharedQueue {
                         _ if count >= self.rules.delivery_limit => DeadLetterCause::DeliveryLimit,
                         _ => DeadLetterCause::Rejected,
                     };
-                    self.dead
-                        .insert(offsets.start, DeadRange { offsets, deliveries: count, cause });
+                    self.dead.insert(
+                        offsets.start,
+                        DeadRange { offsets, deliveries: count, cause, reason: None },
+                    );
                 }
                 _ => {}
             }

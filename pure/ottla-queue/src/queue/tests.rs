@@ -196,7 +196,7 @@ impl TestQueue {
         last: i64,
         kind: i8,
     ) -> Result<bool, ErrorCode> {
-        let ranges = [AckRange { first, last, types: vec![kind] }];
+        let ranges = [AckRange { first, last, types: vec![kind], reason: None }];
         self.queue.acknowledge(holder, &ranges).map_err(|refusal| refusal.code)
     }
 

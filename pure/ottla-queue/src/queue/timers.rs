@@ -91,6 +91,7 @@ impl SharedQueue {
                 offsets,
                 count,
                 DeadLetterCause::DeliveryLimit,
+                None,
                 IfUnwritten::Repeat,
             );
         }

@@ -2,6 +2,7 @@
 //! meanwhile.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::write_share_group_state_request::{PartitionData, StateBatch};
@@ -29,6 +30,7 @@ pub(super) struct SpanChange {
     pub(super) state: i8,
     /// Set if the group gives up on the records.
     pub(super) cause: Option<DeadLetterCause>,
+    pub(super) reason: Option<Arc<str>>,
     pub(super) if_unwritten: IfUnwritten,
 }
 
@@ -132,7 +134,7 @@ impl SharedQueue {
         self.advance(self.now, self.spans.start());
     }
 
-    fn apply(&mut self, SpanChange { offsets, count, state, cause, .. }: SpanChange) {
+    fn apply(&mut self, SpanChange { offsets, count, state, cause, reason, .. }: SpanChange) {
         if let Some(cause) = cause {
             self.notices.post(NoticeKind::GivenUp(cause), offsets.start, length(&offsets));
             self.given_up += length(&offsets);
@@ -142,7 +144,8 @@ impl SharedQueue {
             (AVAILABLE, _) if !planted(Plant::ShareReleaseArchives) => self.reopen(offsets, count),
             (ARCHIVING, Some(cause)) => {
                 self.spans.set(offsets.clone(), count, SpanState::Archiving);
-                self.dead.insert(offsets.start, DeadRange { offsets, deliveries: count, cause });
+                self.dead
+                    .insert(offsets.start, DeadRange { offsets, deliveries: count, cause, reason });
             }
             _ => self.finish(offsets),
         }
@@ -157,6 +160,13 @@ impl SharedQueue {
     /// Queues a change for the next write. Unlike with `settle`, the change is already in effect in memory.
     pub(super) fn note(&mut self, offsets: Range<i64>, count: i16, state: i8) {
         let if_unwritten = IfUnwritten::RepeatNote;
-        self.unwritten.push(SpanChange { offsets, count, state, cause: None, if_unwritten });
+        self.unwritten.push(SpanChange {
+            offsets,
+            count,
+            state,
+            cause: None,
+            reason: None,
+            if_unwritten,
+        });
     }
 }

@@ -94,10 +94,13 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     for (problem, places) in node.queues.problems() {
         add(problem, &mut places.into_iter());
     }
+    // These are notes, because the exit code of `health` speaks of the cluster, and upgrades wait for it.
     let (stalls, delays): (Vec<_>, Vec<_>) =
         node.queues.stalls().into_iter().partition(|stall| stall.holds_up_jobs);
     add(
-        "queues have workers and waiting jobs, but stand still: check the workers with `ottla queue describe`. If jobs take that long, raise the group's share.record.lock.duration.ms",
+        &format!(
+            "{NOTE_PREFIX}queues have workers and waiting jobs, but stand still: unless their jobs take that long, check the workers with `ottla queue describe`"
+        ),
         &mut stalls.iter().map(ToString::to_string),
     );
     add(

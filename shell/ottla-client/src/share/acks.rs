@@ -10,6 +10,7 @@ use ottla_protocol::messages::ShareAcknowledgeResponse;
 use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
+use ottla_protocol::private_fields::FailureReason;
 
 use super::record::{AckOutcome, LockedRecord, ShareAck, SharePartitionId};
 use crate::error::{Error, Result};
@@ -29,6 +30,7 @@ pub(super) struct QueuedAck {
     is_apart: bool,
     /// `None` if the consumer itself acknowledges offsets that the application never saw.
     asked: Option<(TopicPartition, ShareAck)>,
+    reason: Option<FailureReason>,
 }
 
 /// The type of acknowledgement for offsets without a record.
@@ -53,7 +55,11 @@ impl QueuedAck {
     }
 
     pub(super) fn unseen((first, last): (i64, i64), code: i8, lock: u64) -> QueuedAck {
-        QueuedAck { first, last, code, lock, is_apart: false, asked: None }
+        QueuedAck { first, last, code, lock, is_apart: false, asked: None, reason: None }
+    }
+
+    pub(super) fn with_reason(self, reason: &str) -> QueuedAck {
+        QueuedAck { reason: Some(FailureReason { reason: reason.to_owned() }), ..self }
     }
 
     pub(super) fn outcome(self, result: Result<()>) -> Option<AckOutcome> {
@@ -102,13 +108,14 @@ impl AckQueue {
     pub(super) fn topics(&self) -> Vec<AcknowledgeTopic> {
         let mut topics: Vec<AcknowledgeTopic> = Vec::new();
         for ((topic_id, index), acks) in &self.0 {
-            let runs =
-                acks.chunk_by(|a, b| a.code == b.code && a.last.saturating_add(1) == b.first);
+            let runs = acks.chunk_by(|a, b| {
+                a.code == b.code && a.reason == b.reason && a.last.saturating_add(1) == b.first
+            });
             let batches = runs.map(|run| AcknowledgementBatch {
                 first_offset: run[0].first,
                 last_offset: run[run.len() - 1].last,
                 acknowledge_types: vec![run[0].code],
-                ..Default::default()
+                unknown_tagged_fields: run[0].reason.iter().map(FailureReason::field).collect(),
             });
             let partition = AcknowledgePartition {
                 partition_index: *index,

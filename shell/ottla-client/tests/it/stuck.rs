@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_client::admin::{GroupOverview, NewTopic};
+use ottla_client::admin::{ConfigChange, GroupOverview, NewTopic, Resource};
 use ottla_client::{
     Admin, ClientOptions, Producer, ProducerOptions, ProducerRecord, ShareAcquireMode,
     ShareConsumer, ShareConsumerOptions, TopicPartition,
@@ -59,6 +59,17 @@ async fn named(admin: &Admin<SimEnv>, words: &str) -> Vec<String> {
     let mut problems = admin.cluster_status().await.unwrap().problems();
     problems.retain(|one| one.problem.contains(words));
     let places = problems.into_iter().flat_map(|one| one.places);
+    places.map(|place| place[2..].split(" (").next().unwrap().to_owned()).collect()
+}
+
+/// The queues that `health` notes because their waiting jobs stand still. They must never make it fail.
+async fn stalled(admin: &Admin<SimEnv>) -> Vec<String> {
+    assert_eq!(named(admin, "stand still").await, [""; 0]);
+    let notes = admin.cluster_status().await.unwrap().notes();
+    let places = notes.iter().filter(|note| note.contains("waiting jobs")).flat_map(|note| {
+        let (_, places) = note.split_once(" (").unwrap();
+        places.split(", ")
+    });
     places.map(|place| place[2..].split(" (").next().unwrap().to_owned()).collect()
 }
 
@@ -150,7 +161,7 @@ fn health_names_a_queue_whose_worker_hangs_until_it_goes_on() {
         write(world, 0, 5).await;
         let after = async |time| {
             world.env.sleep(time).await;
-            named(&admin, "stand still").await
+            stalled(&admin).await
         };
         assert_eq!(after(2 * MINUTE).await, [""; 0]);
         let mut worker = worker(world);
@@ -176,11 +187,34 @@ fn health_names_a_queue_whose_worker_is_restarted_during_each_job() {
             let mut worker = worker(world);
             assert_eq!(worker.poll_up_to(1, MINUTE).await.unwrap().len(), 1);
             world.env.sleep(Duration::from_secs(20)).await;
-            found = named(&admin, "stand still").await;
+            found = stalled(&admin).await;
             worker.close().await;
             world.env.sleep(Duration::from_secs(5)).await;
         }
         assert_eq!(found, ["t-0 of g"]);
+    });
+}
+
+#[test]
+fn jobs_that_wait_for_their_key_stand_still_too() {
+    World::run(11, 1, async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        let by_key = [ConfigChange::Set("ottla.share.order.by.key".into(), "true".into())];
+        admin.alter_configs(&Resource::Group(GROUP), &by_key, false).await.unwrap();
+        admin.start_share_group(&GROUP, &"t".into(), 1).await.unwrap();
+        let producer = Producer::new(world.client(), ProducerOptions::default()).unwrap();
+        for _ in 0..5 {
+            let record = ProducerRecord { key: Some("k".into()), ..ProducerRecord::new("t", "x") };
+            producer.send(record).await.unwrap().await.unwrap();
+        }
+        let mut worker = worker(world);
+        let mut held = worker.poll_up_to(5, MINUTE).await.unwrap().remove(0);
+        for _ in 0..9 {
+            worker.renew(&mut held);
+            assert_eq!(worker.poll_up_to(5, Duration::from_secs(10)).await.unwrap().len(), 0);
+        }
+        assert_eq!(stalled(&admin).await, ["t-0 of g"]);
     });
 }
 
@@ -201,9 +235,9 @@ fn the_time_without_a_worker_is_no_stall() {
             let mut second = worker(world);
             assert_eq!(second.poll_up_to(1, MINUTE).await.unwrap().len(), 1);
             world.env.sleep(Duration::from_secs(25)).await;
-            assert_eq!(named(&admin, "stand still").await, [""; 0]);
+            assert_eq!(stalled(&admin).await, [""; 0]);
             world.env.sleep(MINUTE).await;
-            assert_eq!(named(&admin, "stand still").await, ["t-0 of g"]);
+            assert_eq!(stalled(&admin).await, ["t-0 of g"]);
         });
     }
 }
@@ -224,7 +258,7 @@ fn a_worker_of_another_topic_is_no_worker_of_a_queue() {
         finish(&mut worker, 1).await;
         worker.close().await;
         world.env.sleep(2 * MINUTE).await;
-        assert_eq!(named(&admin, "stand still").await, [""; 0]);
+        assert_eq!(stalled(&admin).await, [""; 0]);
     });
 }
 
@@ -263,7 +297,7 @@ fn a_worker_with_long_jobs_on_several_leaders_is_no_problem() {
             finish(&mut worker, 1).await;
             for _ in 0..5 {
                 world.env.sleep(Duration::from_secs(5)).await;
-                assert_eq!(named(&admin, "stand still").await, [""; 0]);
+                assert_eq!(stalled(&admin).await, [""; 0]);
             }
         }
     });

@@ -161,7 +161,12 @@ fn more_failed_records_than_one_snapshot_has_hold_up_no_other() {
     bench.queue.allow_ranges(2_400_000);
     for first in (0..44_000).step_by(1000) {
         assert_eq!(bench.fetch(ANN, 1000), [(first, first + 999, 1)]);
-        let answers = AckRange { first, last: first + 999, types: [RELEASE, ACCEPT].repeat(500) };
+        let answers = AckRange {
+            first,
+            last: first + 999,
+            types: [RELEASE, ACCEPT].repeat(500),
+            reason: None,
+        };
         bench.queue.acknowledge(ANN, &[answers]).unwrap();
         bench.store();
     }
@@ -255,7 +260,8 @@ fn letters(
     offsets: Range<i64>,
     originals: Option<&LogReading>,
 ) -> Vec<Record> {
-    let dead = [DeadRange { offsets, deliveries: 5, cause: DeadLetterCause::DeliveryLimit }];
+    let dead =
+        [DeadRange { offsets, deliveries: 5, cause: DeadLetterCause::DeliveryLimit, reason: None }];
     let (batch, count) = form.build(&dead, originals).unwrap();
     assert!(batch.len() <= form.max_bytes.max(1000));
     let letters = records(&BatchHeader::parse(&batch).unwrap(), &batch, 1 << 20).unwrap();

@@ -50,12 +50,17 @@ fn acknowledgements_hold_all_or_none() {
     bench.fetch(BOB, 5);
     assert_eq!(bench.begin_ack(ANN, 0, 5, ACCEPT), Err(ErrorCode::InvalidRecordState));
     assert_eq!(bench.begin_ack(BOB, 5, 10, ACCEPT), Err(ErrorCode::InvalidRequest));
-    let twice = [(0, 1), (1, 2)].map(|(first, last)| AckRange { first, last, types: vec![ACCEPT] });
+    let twice = [(0, 1), (1, 2)].map(|(first, last)| AckRange {
+        first,
+        last,
+        types: vec![ACCEPT],
+        reason: None,
+    });
     assert_eq!(
         bench.queue.acknowledge(ANN, &twice).unwrap_err().code,
         ErrorCode::InvalidRecordState
     );
-    let mixed = [AckRange { first: 0, last: 4, types: vec![1, 1, 2, 3, 0] }];
+    let mixed = [AckRange { first: 0, last: 4, types: vec![1, 1, 2, 3, 0], reason: None }];
     assert_eq!(bench.queue.acknowledge(ANN, &mixed), Ok(true));
     assert_eq!(bench.store(), (0, 4, vec![(0, 1, 2, 1), (2, 2, 0, 1), (3, 4, 4, 1)]));
     assert_eq!(bench.begin_ack(BOB, 0, 1, ACCEPT), Ok(false), "wholly below the start");
@@ -68,6 +73,7 @@ fn the_form_of_acknowledgements_is_checked() {
             first: *first,
             last: *last,
             types: types.to_vec(),
+            reason: None,
         };
         AckRange::check(&ranges.iter().map(range).collect::<Vec<_>>(), renews).is_ok()
     };
@@ -211,7 +217,12 @@ fn a_dead_record_holds_the_start_until_its_letter_is_written() {
     let dead = bench.queue.dead_letters();
     assert_eq!(
         dead,
-        [DeadRange { offsets: 0..3, deliveries: 1, cause: DeadLetterCause::Rejected }]
+        [DeadRange {
+            offsets: 0..3,
+            deliveries: 1,
+            cause: DeadLetterCause::Rejected,
+            reason: None
+        }]
     );
     bench.queue.archive_dead_letters(&dead, 2);
     assert_eq!(bench.store(), (0, 2, vec![(0, 1, 4, 1)]));

@@ -6,7 +6,7 @@ use ottla_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
 use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
-use ottla_protocol::private_fields::LeaseField;
+use ottla_protocol::private_fields::{FailureReason, LeaseField};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_queue::AckRange;
 
@@ -48,6 +48,8 @@ async fn answer<E: Env>(
                 first: batch.first_offset,
                 last: batch.last_offset,
                 types: batch.acknowledge_types,
+                reason: FailureReason::among(&batch.unknown_tagged_fields)
+                    .map(|field| field.reason),
             });
             acks.entry((topic.topic_id, partition.partition_index)).or_default().extend(ranges);
         }

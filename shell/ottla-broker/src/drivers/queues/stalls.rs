@@ -69,7 +69,8 @@ impl<E: Env> QueueDriver<E> {
             if clock.has_moved_lately(now_ms) {
                 moving.insert(group.clone());
             }
-            if work.ready > 0 {
+            let has_waiting_jobs = work.ready + work.blocked > 0;
+            if has_waiting_jobs {
                 waiting.insert((group.clone(), queue.key.topic_id));
             }
             if let Some(for_ms) = stall
@@ -80,8 +81,8 @@ impl<E: Env> QueueDriver<E> {
                     topic: queue.partition.topic().clone(),
                     partition: queue.key.partition,
                     for_ms,
-                    jobs: work.ready + work.begun,
-                    holds_up_jobs: work.ready > 0,
+                    jobs: work.ready + work.begun + work.blocked,
+                    holds_up_jobs: has_waiting_jobs,
                 });
             }
         }

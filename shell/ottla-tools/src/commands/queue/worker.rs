@@ -85,6 +85,7 @@ pub(super) async fn run(
         settings_at: env.now(),
         active_at: env.now(),
         hand_over_at: env.now(),
+        report_postponed_at: env.now(),
         env,
         admin,
         group,
@@ -97,6 +98,8 @@ pub(super) async fn run(
         outcome_sender,
         taken: 0,
         has_left: false,
+        invalid_in_a_row: 0,
+        invalid_run: None,
         tally: AckTally::default(),
         ending: None,
     };
@@ -131,6 +134,12 @@ struct Worker<'a, J> {
     active_at: MonoTime,
     /// The earliest time at which a paused worker looks for other members again.
     hand_over_at: MonoTime,
+    /// The earliest time of the next warning about postponed records.
+    report_postponed_at: MonoTime,
+    /// The records that the service has called invalid since it last accepted one.
+    invalid_in_a_row: usize,
+    /// The report of a long run of such records.
+    invalid_run: Option<String>,
     /// The deliveries that count towards `-n`.
     taken: usize,
     renew_at: MonoTime,
@@ -297,7 +306,10 @@ impl<J: JobKind> Worker<'_, J> {
         let outcomes = self.consumer.commit().await;
         self.count(&outcomes);
         if self.dispatcher.outage.is_none() {
-            return std::future::pending().await;
+            return match self.dispatcher.postponed() {
+                Some(_) => self.env.sleep(BUSY_POLL).await,
+                None => std::future::pending().await,
+            };
         }
         // Do not leave between the probes of one round.
         if self.env.now().since(self.active_at) >= IDLE_POLL {

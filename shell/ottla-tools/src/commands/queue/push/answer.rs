@@ -17,8 +17,8 @@ pub(super) fn outcome(
     let (kind, advice) = match status.as_u16() {
         200..=299 => return JobOutcome::Accept,
         400 | 415 => (ServiceFailureKind::BadRequest, ""),
-        413 | 422 => (ServiceFailureKind::Invalid, ""),
         500 => (ServiceFailureKind::Internal, ""),
+        503 => (ServiceFailureKind::Unavailable, ""),
         429 => (ServiceFailureKind::Throttled, ""),
         410 => (ServiceFailureKind::Gone, " (it wants no more records at this URL)"),
         300..=399 => {
@@ -31,7 +31,11 @@ pub(super) fn outcome(
     };
     let reason = status.canonical_reason().map(|text| format!(" {text}")).unwrap_or_default();
     let cause = format!("{receiver} answers {}{reason}{advice}", status.as_u16());
-    JobOutcome::Failed(ServiceFailure { kind, cause, retry_after })
+    match status.as_u16() {
+        // With `Retry-After`, the condition is temporary (RFC 9110, 15.5.14).
+        413 | 422 if retry_after.is_none() => JobOutcome::Invalid(cause),
+        _ => JobOutcome::Failed(ServiceFailure { kind, cause, retry_after }),
+    }
 }
 
 /// The wait that a `Retry-After` header asks for, in seconds or as a date (RFC 9110, 10.2.3). `None` if it is neither.
@@ -52,25 +56,23 @@ mod tests {
     fn only_2xx_accepts_and_every_failure_keeps_its_retry_after() {
         let wait = Some(Duration::from_secs(3));
         let mut accepted = Vec::new();
-        let mut invalid = Vec::new();
         for code in 100..1000 {
             match outcome("http://a", StatusCode::from_u16(code).unwrap(), wait) {
                 JobOutcome::Accept => accepted.push(code),
-                JobOutcome::Failed(failure) => {
-                    assert_eq!(failure.retry_after, wait);
-                    invalid.extend(
-                        matches!(
-                            failure.kind,
-                            ServiceFailureKind::Invalid | ServiceFailureKind::BadRequest
-                        )
-                        .then_some(code),
-                    );
-                }
+                JobOutcome::Failed(failure) => assert_eq!(failure.retry_after, wait),
                 other => panic!("{code}: {other:?}"),
             }
         }
         assert_eq!(accepted, Vec::from_iter(200..300));
-        assert_eq!(invalid, [400, 413, 415, 422]);
+    }
+
+    #[test]
+    fn only_413_and_422_reject_a_record_without_a_comparison() {
+        let is_invalid = |code: &u16| {
+            let status = StatusCode::from_u16(*code).unwrap();
+            matches!(outcome("http://a", status, None), JobOutcome::Invalid(_))
+        };
+        assert_eq!(Vec::from_iter((100..1000).filter(is_invalid)), [413, 422]);
     }
 
     #[test]

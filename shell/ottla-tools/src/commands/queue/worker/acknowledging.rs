@@ -21,16 +21,21 @@ impl<J: JobKind> Worker<'_, J> {
         self.active_at = now;
         let paused_for = self.dispatcher.outage.as_ref().map(|outage| outage.duration(now));
         if !matches!(outcome, JobOutcome::Accept | JobOutcome::Failed(_)) {
-            self.dispatcher.note_no_request(number);
+            self.dispatcher.note_no_comparison(number);
         }
         match outcome {
             JobOutcome::Accept => {
                 let blamed = self.dispatcher.note_success(number, &record);
+                self.invalid_in_a_row = 0;
                 self.consumer.accept(record);
                 self.blame(blamed);
             }
             JobOutcome::Skip => self.consumer.accept(record),
             JobOutcome::Reject(cause) => self.reject(record, &cause),
+            JobOutcome::Invalid(cause) => {
+                self.reject(record, &cause);
+                self.note_invalid(&cause);
+            }
             JobOutcome::Release(cause) => self.release(record, &cause),
             JobOutcome::Failed(failure) => {
                 let random = self.env.random_u64();
@@ -61,18 +66,29 @@ impl<J: JobKind> Worker<'_, J> {
     fn blame(&mut self, blamed: impl IntoIterator<Item = Suspect<LockedRecord>>) {
         for Suspect { record, failure, .. } in blamed {
             match failure.kind {
-                ServiceFailureKind::Invalid | ServiceFailureKind::BadRequest => {
-                    self.reject(record, &failure.cause)
-                }
+                ServiceFailureKind::BadRequest => self.reject(record, &failure.cause),
                 _ => self.release(record, &failure.cause),
             }
+        }
+    }
+
+    /// The service is believed, but one that calls every record invalid has probably changed.
+    fn note_invalid(&mut self, cause: &str) {
+        self.invalid_in_a_row += 1;
+        if self.invalid_in_a_row == INVALID_IN_A_ROW_MAX {
+            let fault = format!(
+                "{INVALID_IN_A_ROW_MAX} records in a row were rejected: {cause}. If the receiver is at fault, fix it, and \
+                 send the dead letters again with `ottla queue redrive`"
+            );
+            output::eprint_line(&format!("warning: {fault}"));
+            self.invalid_run = Some(fault);
         }
     }
 
     fn reject(&mut self, record: LockedRecord, cause: &str) {
         let note = self.dead_letter_note();
         output::eprint_line(&format!("{}: {cause}; rejected{note}", describe_record(&record)));
-        self.consumer.reject(record);
+        self.consumer.reject_with_reason(record, cause);
     }
 
     /// Counts the results of the acknowledgements. A waiting record whose lock could not be renewed is dropped, because the leader
@@ -99,7 +115,7 @@ impl<J: JobKind> Worker<'_, J> {
             None => "released, or given up if this was its last delivery",
         };
         output::eprint_line(&format!("{}: {cause}; {verdict}", describe_record(&record)));
-        self.consumer.release(record);
+        self.consumer.release_with_reason(record, cause);
     }
 
     pub(super) fn release_waiting(&mut self) {
@@ -154,3 +170,4 @@ fn describe_record(record: &LockedRecord) -> String {
 
 /// The worker reads the group's settings again at a failure, if they are older than this.
 const SETTINGS_AGE_MAX: Duration = Duration::from_secs(10);
+const INVALID_IN_A_ROW_MAX: usize = 100;

@@ -1,9 +1,12 @@
 //! Decides which locked record gets the next job, and whether a record or the service is to blame for a failure. It reads no clock.
 //!
-//! A status does not tell who is at fault: a gateway answers 502 for a record that crashes its handler, and a receiver answers 400
-//! for a wrong secret. So a failed record stays locked as a suspect while other records are tried. If the next one passes, the
+//! Most statuses do not tell who is at fault: a gateway answers 502 for a record that crashes its handler, and a receiver answers
+//! 400 for a wrong secret. So a failed record stays locked as a suspect while other records are tried. If the next one passes, the
 //! suspect is blamed. If several fail in a row, an outage begins. Blaming records during an outage would use up their delivery
 //! attempts, and pausing for one bad record would stop all others.
+//!
+//! A record that the service has asked to get later is never blamed. While others pass, it is postponed: it stays locked, and is
+//! retried after a back-off of its own.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Deref;
@@ -13,7 +16,7 @@ use ottla_client::ConsumedRecord;
 use ottla_env::MonoTime;
 
 use super::job::{ServiceFailure, ServiceFailureKind};
-use super::outage::{Outage, ProbeKind};
+use super::outage::{Outage, ProbeKind, backoff};
 
 #[cfg(test)]
 mod tests;
@@ -23,6 +26,8 @@ pub(super) struct Dispatcher<R> {
     /// Locked records whose jobs have not started.
     waiting: VecDeque<R>,
     suspects: VecDeque<Suspect<R>>,
+    /// The postponed records, each with the time of its retry.
+    postponed: Vec<(MonoTime, Suspect<R>)>,
     /// The first records that have failed since the last success, unless they were known to be bad.
     failed_in_a_row: BTreeSet<RecordPlace>,
     /// The first failure since the last success, and its cause.
@@ -50,7 +55,8 @@ pub(super) struct Suspect<R> {
 /// If it fails in the same way again, and nothing else has failed, it is blamed at once. Otherwise the retries of a few bad records
 /// would look like an outage. But one comparison may have been chance. So the first few times, another record must have passed
 /// in between, or an outage on a quiet topic would use up all its deliveries. A record on which the service itself fails or hangs
-/// needs no such evidence, so that it cannot hold up the end of a backlog.
+/// needs no such evidence, so that it cannot hold up the end of a backlog. A postponed record always needs it, so that an outage
+/// begins once nothing else passes.
 #[derive(Default)]
 struct BadRecord {
     cause: String,
@@ -61,9 +67,10 @@ struct BadRecord {
 
 impl BadRecord {
     fn take_blame(&mut self, failure: &ServiceFailure, newest_success: Option<usize>) -> bool {
-        let has_evidence = self.blamed_after != newest_success
-            || self.times_blamed >= SEVERAL
+        let is_certain = self.times_blamed >= SEVERAL
             || matches!(failure.kind, ServiceFailureKind::Internal | ServiceFailureKind::NoAnswer);
+        let has_evidence =
+            self.blamed_after != newest_success || is_certain && !failure.is_transient();
         let is_blamed = has_evidence && self.cause == failure.cause;
         if is_blamed {
             self.times_blamed += 1;
@@ -82,6 +89,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             next_number: 0,
             waiting: VecDeque::new(),
             suspects: VecDeque::new(),
+            postponed: Vec::new(),
             failed_in_a_row: BTreeSet::new(),
             first_failure: None,
             known_bad: BTreeMap::new(),
@@ -97,15 +105,24 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
 
     /// The locked records that have no running job.
     pub(super) fn records(&self) -> impl Iterator<Item = &R> {
-        self.suspects.iter().map(|suspect| &suspect.record).chain(&self.waiting)
+        self.failed().map(|suspect| &suspect.record).chain(&self.waiting)
     }
 
     pub(super) fn records_mut(&mut self) -> impl Iterator<Item = &mut R> {
-        self.suspects.iter_mut().map(|suspect| &mut suspect.record).chain(&mut self.waiting)
+        let postponed = self.postponed.iter_mut().map(|(_, suspect)| suspect);
+        let failed = self.suspects.iter_mut().chain(postponed);
+        failed.map(|suspect| &mut suspect.record).chain(&mut self.waiting)
+    }
+
+    /// The number of postponed records, and the cause of the last one. `None` if there is none.
+    pub(super) fn postponed(&self) -> Option<(usize, &str)> {
+        self.postponed.last().map(|(_, last)| (self.postponed.len(), last.failure.cause.as_str()))
     }
 
     pub(super) fn remove_if(&mut self, is_chosen: impl Fn(&R) -> bool) -> Vec<R> {
-        let suspects = self.take_suspects(|suspect| is_chosen(&suspect.record));
+        let mut suspects = self.take_suspects(|suspect| is_chosen(&suspect.record));
+        let postponed = self.postponed.extract_if(.., |(_, suspect)| is_chosen(&suspect.record));
+        suspects.extend(postponed.map(|(_, suspect)| suspect));
         let (chosen, others) = self.waiting.drain(..).partition(is_chosen);
         self.waiting = others;
         suspects.into_iter().map(|suspect| suspect.record).chain(chosen).collect()
@@ -115,7 +132,8 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
     pub(super) fn wanted(&self, now: MonoTime, free_slots: usize) -> usize {
         let ready = self.ready().count();
         let wanted = match &self.outage {
-            None if self.waiting.len() - ready >= BEHIND_SUSPECTS_MAX => 0,
+            None if self.behind_suspects() >= BEHIND_SUSPECTS_MAX => 0,
+            None if !self.postponed.is_empty() && !self.has_room() => 0,
             None => free_slots,
             Some(_) if self.probe.is_some() => 0,
             Some(outage) if self.suspects.is_empty() => usize::from(now >= outage.retry_at),
@@ -126,6 +144,12 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
 
     /// The record whose job should start now, and the number of that job.
     pub(super) fn start_next(&mut self, now: MonoTime) -> Option<(usize, R)> {
+        // In an outage, the retries of postponed records would take the turns of later records, which may pass.
+        if self.outage.is_none() || self.suspects.is_empty() {
+            let due = self.postponed.extract_if(.., |(retry_at, _)| *retry_at <= now);
+            let due = Vec::from_iter(due.map(|(_, suspect)| suspect));
+            self.retry(due);
+        }
         let number = self.next_number;
         let ready = self.ready().next();
         let record = match &self.outage {
@@ -176,14 +200,15 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             self.remember(&compared);
         }
         if probe.is_none() && compared.len() < SEVERAL {
-            return compared;
+            return self.postpone_transient(compared);
         }
         self.resume(compared);
         Vec::new()
     }
 
-    /// Notes that a job has ended without a request. If it has retried a suspect, then the registry was away and is back.
-    pub(super) fn note_no_request(&mut self, number: usize) {
+    /// Notes that a job has ended in a way that is no comparison for other records. If it has retried a suspect, then the service or
+    /// the registry was away and is back.
+    pub(super) fn note_no_comparison(&mut self, number: usize) {
         if self.take_probe(number) == Some(ProbeKind::FirstOfRound) {
             let suspects = self.take_suspects(|_| true);
             self.resume(suspects);
@@ -229,7 +254,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         let suspect =
             Suspect { record, failure, number, next_number: self.next_number, failed_at: now };
         if is_blamed {
-            return Some(suspect);
+            return self.postpone_transient(vec![suspect]).pop();
         }
         self.suspects.push_back(suspect);
         None
@@ -248,7 +273,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         takes_more: bool,
         random: u64,
     ) -> Vec<Suspect<R>> {
-        use ServiceFailureKind::{BadRequest, Internal, Invalid};
+        use ServiceFailureKind::{BadRequest, Internal};
         if self.outage.is_some() {
             return Vec::new();
         }
@@ -265,27 +290,43 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         // Records that arrive one by one are each alone. Without this limit, a wrong secret would make dead letters of them all.
         if self.failed_in_a_row.len().max(self.suspects.len()) < SEVERAL || !takes_more {
             blamed.extend(
-                self.take_suspects(|one| {
-                    matches!(one.failure.kind, Invalid | BadRequest | Internal)
-                }),
+                self.take_suspects(|one| matches!(one.failure.kind, BadRequest | Internal)),
             );
-        } else if self.suspects.len() == 1 {
-            // The good records of its key wait behind it, so a comparison may never come.
-            blamed.extend(self.take_suspects(|one| one.failure.kind == Invalid));
         }
         if let Some(suspect) = self.suspects.back() {
             let outage = self.outage.insert(Outage::new(now));
             outage.note_failure(now, &suspect.failure, None, random);
             outage.allow_later_records();
         }
+        self.postpone_transient(blamed)
+    }
+
+    /// Postpones those of the records whose failure is transient, and returns the others.
+    fn postpone_transient(&mut self, mut blamed: Vec<Suspect<R>>) -> Vec<Suspect<R>> {
+        for suspect in blamed.extract_if(.., |one| one.failure.is_transient()) {
+            let known = self.known_bad.get(&place(&suspect.record));
+            let retry_at = suspect.failed_at + backoff(known.map_or(0, |bad| bad.times_blamed));
+            self.postponed.push((retry_at, suspect));
+        }
         blamed
+    }
+
+    /// The suspects, and the postponed records.
+    fn failed(&self) -> impl Iterator<Item = &Suspect<R>> {
+        self.suspects.iter().chain(self.postponed.iter().map(|(_, suspect)| suspect))
+    }
+
+    /// The number of waiting records that have the key of a suspect.
+    fn behind_suspects(&self) -> usize {
+        let keys = keys_of(self.suspects.iter());
+        let has_key = |record: &&R| record.key.as_deref().is_some_and(|key| keys.contains(key));
+        self.waiting.iter().filter(has_key).count()
     }
 
     /// The indexes of the waiting records that may start. A group that does not order by key delivers the successors of a suspect
     /// too, and they must not overtake it.
     fn ready(&self) -> impl Iterator<Item = usize> {
-        let keys =
-            BTreeSet::from_iter(self.suspects.iter().filter_map(|one| one.record.key.as_deref()));
+        let keys = keys_of(self.failed());
         let is_ready =
             move |record: &R| record.key.as_deref().is_none_or(|key| !keys.contains(key));
         (0..self.waiting.len()).filter(move |index| is_ready(&self.waiting[*index]))
@@ -312,12 +353,26 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         }
     }
 
-    /// Ends an outage, and retries these suspects in the order of their offsets.
+    /// Ends an outage, and retries these suspects.
     fn resume(&mut self, suspects: Vec<Suspect<R>>) {
         self.outage = None;
+        self.retry(suspects);
+    }
+
+    /// Lets these records wait for a job again, in the order of their offsets.
+    fn retry(&mut self, suspects: Vec<Suspect<R>>) {
+        if suspects.is_empty() {
+            return;
+        }
         self.waiting.extend(suspects.into_iter().map(|suspect| suspect.record));
         self.waiting.make_contiguous().sort_by_key(|record| record.offset);
     }
+}
+
+fn keys_of<'a, R: Deref<Target = ConsumedRecord> + 'a>(
+    suspects: impl Iterator<Item = &'a Suspect<R>>,
+) -> BTreeSet<&'a [u8]> {
+    suspects.filter_map(|one| one.record.key.as_deref()).collect()
 }
 
 fn place(record: &ConsumedRecord) -> RecordPlace {
@@ -329,7 +384,7 @@ const SEVERAL: usize = 3;
 /// Quick failures begin an outage only at this number. Otherwise a topic with many bad records would pause all the time.
 const FAILED_IN_A_ROW_MAX: usize = 10;
 const SLOW_FAILURES: Duration = Duration::from_secs(1);
-/// An outage tries no later record past these limits. The first is well below the default limit of a partition's locks.
+/// Past these limits, a worker with an outage or postponed records takes no later record. The first is well below the default limit of a partition's locks.
 const SUSPECTS_MAX: usize = 500;
 const SUSPECT_BYTES_MAX: usize = 64 << 20;
 /// The most records that wait for a suspect with the same key, before an outage looks further for another key.

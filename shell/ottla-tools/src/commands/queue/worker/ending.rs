@@ -38,9 +38,11 @@ impl<J: JobKind> Worker<'_, J> {
         self.ending = Some(Ok(Exit::Interrupted));
     }
 
-    /// Leaves the group, and prints the summary. A run with `--exit` or `-n` fails if it has dropped a record.
+    /// Leaves the group, and prints the summary. A run with `--exit` or `-n` fails if it has dropped a record, or if the service has
+    /// called a long run of records invalid.
     pub(super) async fn finish(mut self, given_up_before: Option<u64>) -> CommandResult {
         self.release_waiting();
+        let invalid_run = self.invalid_run.take();
         let Worker { flags, admin, group, topic, settings, consumer, mut tally, ending, .. } = self;
         tally.count(&consumer.close().await);
         output::eprint_line(&tally.summary());
@@ -59,11 +61,12 @@ impl<J: JobKind> Worker<'_, J> {
             Some(settings) if settings.delivery_limit.is_some() => tally.given_up,
             _ => others,
         };
-        match ending.unwrap_or(Ok(Exit::Done)) {
-            Ok(Exit::Done) if dropped > 0 && (flags.exit || flags.num.is_some()) => {
-                Err(Failure::Other(format!("{dropped} records were given up")))
+        let fault = (dropped > 0).then(|| format!("{dropped} records were given up"));
+        match (ending.unwrap_or(Ok(Exit::Done)), fault.or(invalid_run)) {
+            (Ok(Exit::Done), Some(fault)) if flags.exit || flags.num.is_some() => {
+                Err(Failure::Other(fault))
             }
-            ending => ending,
+            (ending, _) => ending,
         }
     }
 }

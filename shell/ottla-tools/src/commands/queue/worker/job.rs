@@ -23,6 +23,8 @@ pub(in crate::commands::queue) enum JobOutcome {
     Skip,
     /// The record can never succeed, so the group gives it up.
     Reject(String),
+    /// The service has said that the record is invalid. It is rejected too, but a long run of such answers is reported.
+    Invalid(String),
     /// The job has failed this time. The record is released, which uses up one of its delivery attempts.
     Release(String),
     /// A request has failed, and the worker must find out whether the record or the service is at fault.
@@ -46,10 +48,10 @@ pub(in crate::commands::queue) struct ServiceFailure {
 pub(in crate::commands::queue) enum ServiceFailureKind {
     /// The service has not seen the record, so the record cannot be at fault.
     Unreachable,
-    /// The service calls the record invalid. A record that is blamed for this or the next kind is rejected, and for any other kind
-    /// it is released.
-    Invalid,
-    /// The service calls the request invalid, which it also does for a wrong secret.
+    /// The service cannot take this record now, but perhaps others.
+    Unavailable,
+    /// The service calls the request invalid, which it also does for a wrong secret. A record that is blamed for this is rejected,
+    /// and for any other kind it is released.
     BadRequest,
     /// The service has failed while it processed the record.
     Internal,
@@ -60,6 +62,14 @@ pub(in crate::commands::queue) enum ServiceFailureKind {
     /// The service wants no more requests.
     Gone,
     Other,
+}
+
+impl ServiceFailure {
+    /// Whether the service has not seen the record, or has asked to get it later. That never costs the record a delivery.
+    pub(super) fn is_transient(&self) -> bool {
+        use ServiceFailureKind::{Throttled, Unavailable, Unreachable};
+        self.retry_after.is_some() || matches!(self.kind, Unreachable | Unavailable | Throttled)
+    }
 }
 
 impl JobOutcome {

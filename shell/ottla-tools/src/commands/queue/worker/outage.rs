@@ -123,13 +123,18 @@ impl Outage {
     }
 }
 
+/// The pause before the next attempt of a single record that has already been retried this often.
+pub(super) fn backoff(retries: usize) -> Duration {
+    (BACKOFF_MIN * (1 << retries.min(6))).min(BACKOFF_MAX)
+}
+
 const LATER_RECORDS_PER_SECOND: u64 = 8;
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15 * 60);
 /// A service that calls itself gone for a shorter time may only be in a deployment.
 const GONE_AFTER: Duration = Duration::from_secs(30);
-const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const TIME_LIMIT: Duration = Duration::from_secs(5 * 60);
 
 #[cfg(test)]

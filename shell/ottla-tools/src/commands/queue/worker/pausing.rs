@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_client::LockedRecord;
 use ottla_env::Env;
 
+use super::outage::REPORT_INTERVAL;
 use super::{JobKind, OPTIONAL_REQUEST_MAX, Worker};
 use crate::commands::Failure;
 use crate::output;
@@ -13,7 +14,7 @@ impl<J: JobKind> Worker<'_, J> {
     /// Reports an outage when that is due, and ends a run with `--exit` if the outage lasts too long.
     pub(super) fn watch_outage(&mut self) {
         let now = self.env.now();
-        let Some(outage) = &mut self.dispatcher.outage else { return };
+        let Some(outage) = &mut self.dispatcher.outage else { return self.report_postponed() };
         let seconds = outage.duration(now).as_secs();
         if self.flags.exit && outage.is_too_long(now) {
             let text = format!("gave up after {seconds} s: {}", outage.cause);
@@ -23,6 +24,19 @@ impl<J: JobKind> Worker<'_, J> {
             output::eprint_line(&format!(
                 "warning: paused{since}: {}; the records lose no delivery while this worker keeps them",
                 outage.cause
+            ));
+        }
+    }
+
+    /// Reports postponed records at once, and then once a minute.
+    fn report_postponed(&mut self) {
+        let now = self.env.now();
+        if now >= self.report_postponed_at
+            && let Some((count, cause)) = self.dispatcher.postponed()
+        {
+            self.report_postponed_at = now + REPORT_INTERVAL;
+            output::eprint_line(&format!(
+                "warning: {cause}; those records ({count} now) wait and lose no delivery, while other keys go on"
             ));
         }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ottla_protocol::records::TimestampType;
 
 use super::ServiceFailureKind::{
-    BadRequest, Gone, Internal, Invalid, Other, Throttled, Unreachable,
+    BadRequest, Gone, Internal, Other, Throttled, Unavailable, Unreachable,
 };
 use super::*;
 
@@ -66,8 +66,8 @@ fn run(
 }
 
 #[test]
-fn one_bad_record_is_blamed_whatever_its_status() {
-    for kind in [Invalid, Internal, Throttled, Gone, Other] {
+fn one_bad_record_is_blamed_for_each_ambiguous_status() {
+    for kind in [BadRequest, Internal, Gone, Other] {
         for interval_ms in [0, 1000] {
             let history = run(200, interval_ms, |_, offset| (offset == 20).then_some(kind));
             assert_eq!(history.blamed, [20], "{kind:?}");
@@ -77,7 +77,7 @@ fn one_bad_record_is_blamed_whatever_its_status() {
 
 #[test]
 fn an_outage_blames_no_record_whatever_its_status() {
-    for kind in [Unreachable, Invalid, Internal, Throttled, Other] {
+    for kind in [Unreachable, Unavailable, BadRequest, Internal, Throttled, Other] {
         for end_ms in [1300, 2500, 40_000] {
             let history = run(200, 0, |now_ms, _| (1000..end_ms).contains(&now_ms).then_some(kind));
             assert!(history.blamed.is_empty(), "{kind:?} until {end_ms}");
@@ -128,9 +128,42 @@ fn a_key_keeps_its_order_through_an_outage() {
 }
 
 #[test]
-fn invalid_records_do_not_block_the_only_key() {
-    let history = run(1, 0, |_, offset| (2..7).contains(&offset).then_some(Invalid));
-    assert_eq!(history.blamed, [2, 3, 4, 5, 6]);
+fn records_that_are_wanted_later_are_never_blamed_and_hold_up_only_their_keys() {
+    for kind in [Unavailable, Throttled] {
+        for (keys, interval_ms) in [(200, 0), (200, 500), (10, 0), (10, 500)] {
+            let is_refused = |offset: i64| offset % 10 == 5;
+            let history = run(keys, interval_ms, |now_ms, offset| {
+                (is_refused(offset) && now_ms < 200_000).then_some(kind)
+            });
+            let case = format!("{kind:?}, {keys} keys, {interval_ms} ms");
+            assert!(history.blamed.is_empty(), "{case}");
+            // A pause for 429 is meant to hold up all records.
+            let others_were_first = history.accepted[180..].iter().all(|one| is_refused(*one));
+            assert!(others_were_first || kind == Throttled, "{case}");
+            for key in 0..keys {
+                assert!(history.accepted.iter().filter(|one| *one % keys == key).is_sorted());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_postponed_record_begins_an_outage_once_nothing_else_passes() {
+    let mut dispatcher = Dispatcher::new();
+    dispatcher.add((0..9).map(|offset| record(offset, offset)).collect());
+    for second in 0..10 {
+        let now = MonoTime::default() + Duration::from_secs(second);
+        while let Some((number, record)) = dispatcher.start_next(now) {
+            let failure =
+                ServiceFailure { kind: Unavailable, cause: String::new(), retry_after: None };
+            match record.offset {
+                0 => assert!(dispatcher.note_failure(now, (number, record), failure, 0).is_none()),
+                _ => assert!(dispatcher.note_success(number, &record).is_empty()),
+            }
+        }
+        assert!(dispatcher.note_nothing_to_compare(now, true, 0).is_empty());
+    }
+    assert!(dispatcher.outage.is_some());
 }
 
 #[test]
