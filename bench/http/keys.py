@@ -94,6 +94,26 @@ async def streams(node: Node) -> str:
     return f"p99 {p99_ms(waits):.0f} ms"
 
 
+async def unselected_writes(node: Node, count: int) -> str:
+    """Each stream selects its own key or prefix, and none the key that is written."""
+    topic = f"quiet-{count}"
+    ottla(f"topic create {topic} -p 1 -c cleanup.policy=compact -b {node.address}")
+    connections = [await connect(node) for _ in range(count)]
+    for number, (reader, writer) in enumerate(connections):
+        query = f"from=state&{'prefix' if number % 2 else 'key'}=user-{number}"
+        writer.write(f"GET /topics/{topic}/events?{query} HTTP/1.1\r\nhost: localhost\r\n\r\n".encode())
+        await reader.readuntil(b"event: ready")
+    answers, poster = await connect(node)
+    head = f"POST /topics/{topic} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/vnd.kafka.json.v2+json"
+    body = '{"records":[{"key":"tea","value":1}]}'
+    cpu = cpu_seconds(node)
+    for _ in range(1000):
+        poster.write(f"{head}\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode())
+        await answers.readuntil(b'"error_code":null')
+        await asyncio.sleep(0.005)
+    return f"{cpu_seconds(node) - cpu:.2f} ms"
+
+
 def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     settings = SMALL | {"ottla.http.listen": free_addresses(1)[0], "ottla.memory.budget": 2 << 30}
@@ -106,6 +126,8 @@ def main() -> None:
         bare = asyncio.run(reads(node, "/healthz", b"alive\n"))
         print(f"| `/healthz` in the same way | the limit of the row above | {bare} |", flush=True)
         print(f"| a change reaches {STREAMS:,} streams | p99 100 ms | {asyncio.run(streams(node))} |")
+        costs = "; ".join(asyncio.run(unselected_writes(node, count)) for count in (1, 2 * STREAMS))
+        print(f"| CPU of a write that no stream selects: with one; with {2 * STREAMS:,} | at most double | {costs} |")
 
 
 if __name__ == "__main__":

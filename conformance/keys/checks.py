@@ -21,7 +21,7 @@ from urllib.parse import quote
 from confluent_kafka import Producer
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
-from harness.commands import SMALL, attempt, cluster, offsets, ottla
+from harness.commands import SMALL, attempt, cluster, offsets, ottla, records
 from web import Stream, Web
 
 from harness import LIMIT_SECONDS, Node, until
@@ -202,6 +202,40 @@ def a_key_is_found_by_the_text_that_is_shown(scene: Scene) -> None:
         with scene.stream(f"format=binary&key={quote(text)}").until("reset") as stream:
             assert (stream.next()[1]["key_text"], stream.next()[0]) == (text, "ready")
     assert [record["value"] for record in scene.web.records(scene.topic, "limit=1&prefix=" + quote('{"id":1'))] == [2, 1]
+    url = f"/topics/{scene.topic}/keys/" + quote('{"id":3}')
+    assert [scene.web.ask("PUT", url, text)[0] for text in ("5", '"five"')] == [204, 422]
+    assert [scene.web.get(url)[1][field] for field in ("key_format", "value_format", "value")] == ["avro", "avro", 5]
+    assert [scene.web.ask("DELETE", url.replace("%3A", "%3A%20"))[0], scene.web.get(url)[0]] == [204, 404]
+
+
+def a_write_uses_the_bytes_and_partitions_of_its_key(scene: Scene) -> None:
+    def write(method: str, key: str, text: str = "") -> None:
+        until("the write succeeds", lambda: scene.web.ask(method, f"/topics/{scene.topic}/keys/{key}", text)[0] == 204)
+
+    def places() -> set[tuple[str, int]]:
+        return {(record["key"], record["partition"]) for record in records(scene.address, scene.topic)}
+
+    scene.create()
+    now_ms = int(time.time() * 1000)
+    for partition, key in enumerate(["tea", '"tea"', "tea"]):
+        scene.write({key: partition}, partition=partition, timestamp=now_ms + 60_000 + partition)
+    before = places()
+    write("PUT", "tea", "7")
+    assert [scene.answer(f"tea{query}") for query in ("", "?partition=0", "?partition=1")] == [7, 0, 7]
+    write("DELETE", "tea")
+    write("DELETE", "absent")
+    assert [scene.answer(f"tea?partition={partition}") for partition in range(3)] == [404] * 3 and places() == before
+    write("PUT", "tea", "8")
+    assert scene.answer("tea") == 8 and places() == before
+    for key in "abcdef":
+        write("PUT", key, "1")
+    before = places()
+    scene.producer = Producer(scene.options | {"partitioner": "murmur2_random"})
+    scene.write(dict.fromkeys("abcdef", 2))
+    assert places() == before
+    refusals = [("", {}), ("{", {"content-type": "application/json"}), ("1", {"if-match": "*"})]
+    assert [scene.web.ask("PUT", f"/topics/{scene.topic}/keys/a", *refusal)[0] for refusal in refusals] == [422, 400, 400]
+    assert scene.answer("a") == 2
 
 
 def an_int_is_a_number_even_if_its_bytes_are_letters(scene: Scene) -> None:
@@ -341,6 +375,7 @@ TOGETHER: list[Callable[[Scene], None]] = [
     every_listed_key_has_its_url,
     the_newest_record_wins_across_partitions,
     a_key_is_found_by_the_text_that_is_shown,
+    a_write_uses_the_bytes_and_partitions_of_its_key,
     an_int_is_a_number_even_if_its_bytes_are_letters,
     a_filter_sends_nothing_about_other_keys,
     one_stream_has_several_topics_and_resumes,

@@ -15,9 +15,12 @@ class Web:
         self.connection = http.client.HTTPConnection(str(node.settings["ottla.http.listen"]), timeout=LIMIT_SECONDS)
 
     def get(self, url: str, headers: dict[str, str] | None = None) -> tuple[int, Any]:
+        return self.ask("GET", url, headers=headers)
+
+    def ask(self, method: str, url: str, text: str = "", headers: dict[str, str] | None = None) -> tuple[int, Any]:
         parts = urlsplit(url)
         try:
-            self.connection.request("GET", f"{parts.path}?{parts.query}", headers=headers or {})
+            self.connection.request(method, f"{parts.path}?{parts.query}", text or None, headers or {})
             response = self.connection.getresponse()
             body = response.read()
         except (OSError, http.client.HTTPException) as error:

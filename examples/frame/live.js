@@ -1,8 +1,8 @@
 // The current values of compacted topics. A node folds each topic, and sends its state and then each change as server-sent events.
-// Every node serves the module that follows them, as /live-state.mjs.
-import { LiveState } from '../../shell/ottla-http-proxy/assets/live-state.mjs'
+// Every node serves the module that follows them, as /live-state.mjs. This folder has a copy.
 import { BadRecord } from './formats.js'
 import { log, onStop } from './lifetime.js'
+import { LiveState } from './live-state.mjs'
 import { settings } from './settings.js'
 
 /** The last value of each key. While the state arrives again after a reconnect, the previous one stays visible. @template T */

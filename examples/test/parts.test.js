@@ -1,15 +1,28 @@
 // The parts that need no broker.
 import assert from 'node:assert/strict'
+import { readdirSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { test } from 'node:test'
 import { completesBurst } from '../frame/bursts.js'
 import { BadRecord } from '../frame/formats.js'
 import '../frame/kafkajs-fixes.cjs'
+import { LiveState } from '../frame/live-state.mjs'
 import { State } from '../frame/state.js'
 import { Frames } from '../logs/frames.js'
 import { parse } from '../logs/parse.js'
 import { LINE_BYTES } from '../logs/topics.js'
 import { emptyBook, match } from '../trading/book.js'
+
+const read = path => readFileSync(new URL(path, import.meta.url), 'utf8')
+
+test('the frame works when it is copied', () => {
+  const files = readdirSync(new URL('../frame', import.meta.url)).filter(name => name.endsWith('js'))
+  assert.deepEqual(
+    files.filter(name => /from '\.\.\//.test(read(`../frame/${name}`))),
+    [],
+  )
+  assert.equal(read('../frame/live-state.mjs'), read('../../shell/ottla-http-proxy/assets/live-state.mjs'))
+})
 
 test('kafkajs hides the records of two aborted transactions that overlap', () => {
   const Batch = createRequire(import.meta.url)('kafkajs/src/consumer/batch')
@@ -100,4 +113,29 @@ test('the parser reads the lines of common programs', () => {
     /\|2001:db8::1$/,
   )
   for (const text of ['', 'hello', '{"message":', '{"time":"soon"}']) assert.throws(() => read(text), BadRecord)
+})
+
+test('a page asks for each key of a list, and is not live while its events come late', async context => {
+  let nowMs = 0
+  let changed = () => {}
+  const { readable, writable } = new TransformStream()
+  const writer = writable.getWriter()
+  context.mock.method(performance, 'now', () => nowMs)
+  const headers = { 'content-type': 'text/event-stream' }
+  const asking = context.mock.method(globalThis, 'fetch', async () => new Response(readable, { headers }))
+  const query = { key: ['a', 'b'] }
+  const state = new LiveState({ topics: ['t'], nodes: ['http://node'], query, onChange: () => changed() })
+  context.after(() => state.close())
+  const statusAfter = text =>
+    new Promise(resolve => {
+      changed = () => resolve(state.status)
+      writer.write(new TextEncoder().encode(text))
+    })
+  const record = 'data: {"topic":"t","key_text":"a","value":1}\n\n'
+  assert.equal(await statusAfter('event: ready\ndata: {"topic":"t"}\n\n'), 'live')
+  assert.equal(asking.mock.calls[0].arguments[0], 'http://node/topics/t/events?from=state&key=a&key=b')
+  nowMs = 30_000
+  assert.equal(await statusAfter(`: 2000\n\n${record}`), 'loading')
+  assert.equal(state.problem, 'the connection is slow: values are 28 s old')
+  assert.equal(await statusAfter(`: 29000\n\n${record}`), 'live')
 })

@@ -60,6 +60,13 @@ impl ChangeCursor {
         self.began_at
     }
 
+    /// Passes over the changes up to this one. The last read must have reached the end, and the reader must select none of them.
+    pub fn skip_through(&mut self, change: u64) {
+        assert!(self.scan.is_none(), "a reader in a scan has not reached the end");
+        self.values_through = self.values_through.max(change);
+        self.deletions_through = self.values_through;
+    }
+
     /// Hands the next changed keys to `take`, until it returns false or the call has done a bounded amount of work. Returns whether the
     /// reader has the current state.
     ///

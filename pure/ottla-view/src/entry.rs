@@ -104,6 +104,11 @@ impl Entry {
             .then(|| &self.bytes[self.value_end()..self.headers_start()])
     }
 
+    /// The text form, or else the bytes of the key.
+    pub(crate) fn name(&self) -> &[u8] {
+        self.text().unwrap_or(self.key())
+    }
+
     /// The text form, if it identifies the key: see [`NewRecord::is_identified_by_text`].
     pub fn identifying_text(&self) -> Option<&[u8]> {
         if self.text_role == TextRole::Identity { self.text() } else { None }

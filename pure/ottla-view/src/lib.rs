@@ -17,10 +17,15 @@ mod view;
 
 mod listing;
 
+mod namesakes;
+
 mod cursor;
+
+mod subscriptions;
 
 pub use cursor::{ChangeCursor, CursorExpired};
 pub use entry::{Entry, NewRecord};
 pub use newest::{KeyState, NewestRecord};
 pub use selection::{KeyPosition, KeySelection};
+pub use subscriptions::SelectionIndex;
 pub use view::KeyView;

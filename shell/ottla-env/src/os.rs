@@ -56,7 +56,7 @@ pub use job::run_job;
 pub use job::{JobRunner, JobTimeLimit};
 pub use limits::{give_back_memory, raise_file_limit, use_small_pages};
 pub use log_output::LogOutput;
-pub use net::{LISTEN_BACKLOG, OsListener, OsReader, OsStream, OsWriter};
+pub use net::{LISTEN_BACKLOG, OsListener, OsReader, OsStream, OsWriter, UnsentLimiter};
 pub use output::output_closed;
 pub use panic::end_process_on_panic;
 pub use process::{OsProcess, end_with_parent};

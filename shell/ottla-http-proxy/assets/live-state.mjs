@@ -3,10 +3,16 @@
 // It does not use EventSource, which gives up for good at a proxy's error page, and cannot notice a silent connection.
 
 /** @typedef {{ topic: string, key: any, key_text: string, value: any, partition: number, offset: number, timestamp: number }} KeyRecord */
+/** @typedef {Record<string, string | string[]> | string[][] | URLSearchParams | string} Query */
 /** @typedef {'connecting' | 'loading' | 'live' | 'closed'} Status */
 
 /** A node writes to an idle stream every 15 s. */
 const SILENCE_MS = 25_000
+/** Events that have waited longer than this in proxies and sockets are not current. */
+const DELAY_MAX_MS = 10_000
+/** A browser has six connections to one host, and further requests wait. */
+const NO_ANSWER = 'no answer: the node is silent, or other tabs use all six connections of the browser to it'
+const ANSWER_MS = 6000
 const RETRY_MIN_MS = 250
 const RETRY_MAX_MS = 4000
 /** A node locks an address out after too many failed logins. */
@@ -29,7 +35,7 @@ export class LiveState {
    * @param {object} options
    * @param {string[]} options.topics
    * @param {string[]} [options.nodes] The URLs to try in turn. The default is the node that has served this file.
-   * @param {Record<string, string> | string[][]} [options.query] Further parameters, such as key, prefix and where.
+   * @param {Query} [options.query] Further parameters, such as key, prefix and where. A list repeats its parameter.
    * @param {RequestInit | (() => RequestInit | Promise<RequestInit>)} [options.request] Options for fetch, such as a login.
    * @param {(record: KeyRecord) => any} [options.read] What a map keeps of a record: by default its value. With
    *   undefined, the key is left out.
@@ -87,13 +93,12 @@ export class LiveState {
     const { signal } = this.#request
     const names = [...this.#topics.keys()].map(encodeURIComponent)
     const path = names.length > 1 ? `events?topics=${names}&` : `topics/${names}/events?`
-    const url = `${node.replace(/\/$/, '')}/${path}from=state&${new URLSearchParams(query)}`
+    const url = `${node.replace(/\/$/, '')}/${path}from=state&${parametersOf(query)}`
     this.#expectData()
-    const response = await fetch(url, {
-      ...(typeof request === 'function' ? await request() : request),
-      cache: 'no-store',
-      signal,
-    })
+    const options = typeof request === 'function' ? await request() : request
+    const noAnswer = setTimeout(() => this.#report('connecting', NO_ANSWER), ANSWER_MS)
+    const response = await fetch(url, { ...options, cache: 'no-store', signal }).finally(() => clearTimeout(noAnswer))
+    const delay = new StreamDelay()
     if (!response.ok || !response.body || !response.headers.get('content-type')?.startsWith('text/event-stream')) {
       const body = await response.json().catch(() => undefined)
       throw new Error(body?.message ?? `got status ${response.status} in place of a stream`, { cause: response.status })
@@ -107,12 +112,14 @@ export class LiveState {
       if (!chunk.value.includes('\n')) continue
       const events = rest.split('\n\n')
       rest = events.pop() ?? ''
+      for (const event of events) delay.take(event)
       const hasChanged = events.map(event => this.#take(event)).includes(true)
       const pending = [...this.#topics.values()].filter(topic => !topic.isReady)
       if (pending.length === 0) this.#failures = 0
+      const delayed = delay.problem()
       this.#report(
-        pending.length > 0 ? 'loading' : 'live',
-        pending.find(topic => topic.problem)?.problem ?? '',
+        pending.length > 0 || delayed ? 'loading' : 'live',
+        pending.find(topic => topic.problem)?.problem ?? delayed,
         hasChanged,
       )
     }
@@ -174,10 +181,9 @@ class TopicState {
     } else if (name === 'gone') {
       ;(this.#arriving ?? this.values).delete(textOf(data))
     } else if (name === 'message') {
-      const key = textOf(data)
-      // Keys that were written with different schemas can have the same text form. The newest record wins.
-      if (!this.#arriving) this.#set(key, data)
-      else if (!isOlder(data, this.#arriving.get(key))) this.#arriving.set(key, data)
+      // Different keys can have the same text form. The node sends the newest of their values last.
+      if (this.#arriving) this.#arriving.set(textOf(data), data)
+      else this.#set(textOf(data), data)
     }
     return !this.#arriving
   }
@@ -190,14 +196,43 @@ class TopicState {
   }
 }
 
+/** Compares the node's time, which it sends as a comment before its events, with the time at which they arrive. */
+class StreamDelay {
+  /** The local time at which the stream's time was 0, had no event been delayed. */
+  #origin = performance.now()
+  /** @type {number | undefined} */
+  #nodeMs
+
+  /** @param {string} event */
+  take(event) {
+    if (!/^: \d+$/.test(event)) return
+    const nodeMs = Number(event.slice(2))
+    // The two clocks may differ by a thousandth, which would add up to a delay on a page that stays open for days.
+    const drift = (nodeMs - (this.#nodeMs ?? 0)) / 1000
+    this.#origin = Math.min(this.#origin + drift, performance.now() - nodeMs)
+    this.#nodeMs = nodeMs
+  }
+
+  /** Call it when events have arrived. It is empty if they are recent, or if the node sends no time. */
+  problem() {
+    const delayMs = this.#nodeMs === undefined ? 0 : performance.now() - this.#origin - this.#nodeMs
+    return delayMs > DELAY_MAX_MS ? `the connection is slow: values are ${Math.round(delayMs / 1000)} s old` : ''
+  }
+}
+
 /** @param {KeyRecord} record */
 function textOf(record) {
   if (record.key_text === undefined) throw new Error('the node is older than Ottla 0.6.0')
   return record.key_text
 }
 
-/** @param {KeyRecord} record @param {KeyRecord | undefined} other */
-function isOlder(record, other) {
-  if (!other) return false
-  return record.partition === other.partition ? record.offset < other.offset : record.timestamp < other.timestamp
+/** @param {Query | undefined} query */
+function parametersOf(query) {
+  if (typeof query !== 'object' || query === null || Symbol.iterator in query) return new URLSearchParams(query ?? '')
+  const parameters = new URLSearchParams()
+  for (const [name, values] of Object.entries(query)) {
+    if (Array.isArray(values) && values.length === 0) throw new Error(`the list for ${name} is empty`)
+    for (const value of [values].flat()) parameters.append(name, value)
+  }
+  return parameters
 }

@@ -40,6 +40,8 @@ mod recent_changes;
 
 mod sent_keys;
 
+mod state_lag;
+
 mod state;
 
 mod response;

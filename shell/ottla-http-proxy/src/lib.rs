@@ -20,7 +20,7 @@ pub fn add_routes(table: &mut RouteTable) {
     table.routes.extend(proxy::routes(&state));
     table.starts.push(ottla_http_records::views::start);
     table.routes.extend(events::routes());
-    table.routes.extend(keys::routes());
+    table.routes.extend(keys::routes(&state));
     table.routes.extend(queues::routes(&callers));
     table.sweeps.push(Box::new(move |now| {
         callers.sweep(now);

@@ -18,6 +18,7 @@ mod v2;
 
 mod v3;
 
+pub(crate) use encoder::RequestEncoder;
 pub(crate) use state::ProxyState;
 
 /// The maximum size of a request body that has no records. Such a body is parsed into JSON values, which can take twenty times its

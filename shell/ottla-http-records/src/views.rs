@@ -16,6 +16,7 @@ use crate::topics::FoundTopic;
 pub mod page_token;
 
 mod progress;
+mod subscribers;
 mod topic_view;
 mod registry;
 mod leaders;
@@ -23,6 +24,7 @@ mod key_decoder;
 mod loader;
 
 use registry::ViewRegistry;
+pub use subscribers::KeySubscription;
 pub use topic_view::{Freshness, TopicView, ViewHandle, ViewRecord};
 
 /// Creates the node's table of views. It is called when the node has started.

@@ -66,6 +66,7 @@ pub(crate) async fn serve(
 ) {
     let AcceptedPeer { mut stream, address, is_private, tls, place } = accepted;
     let (env, Ok(local)) = (&dispatcher.env, stream.local_addr()) else { return };
+    let unsent_limiter = Some(stream.unsent_limiter());
     let secured: Option<SecuredStream<'_>> = match &tls {
         None => Some((Box::new(&mut stream), None)),
         Some(tls) => tokio::select! {
@@ -88,6 +89,7 @@ pub(crate) async fn serve(
         has_left: false.into(),
         warnings: Default::default(),
         place,
+        unsent_limiter,
     });
     tokio::select! {
         biased;

@@ -66,5 +66,6 @@ fn own_peer() -> HttpPeer {
         has_left: false.into(),
         warnings: Default::default(),
         place: Arc::new(PendingConnections::default()).enter(None),
+        unsent_limiter: None,
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use hyper::header::HeaderValue;
 use ottla_broker::callers::CallerLogin;
 use ottla_env::MonoTime;
+use ottla_env::os::UnsentLimiter;
 use parking_lot::Mutex;
 
 use crate::slots::ConnectionSlot;
@@ -31,9 +32,18 @@ pub struct HttpPeer {
     /// The warnings for the response to the current request.
     pub(crate) warnings: Mutex<Vec<String>>,
     pub(crate) place: ConnectionSlot,
+    /// `None` for a call from the node itself.
+    pub(crate) unsent_limiter: Option<UnsentLimiter>,
 }
 
 impl HttpPeer {
+    /// From now on, a write waits while the socket has this many bytes that it has not sent.
+    pub fn limit_unsent_bytes(&self, bytes: u32) {
+        if let Some(limiter) = &self.unsent_limiter {
+            limiter.set(bytes);
+        }
+    }
+
     /// Sets the deadline when a metrics page begins, or with `None` clears it at the end.
     pub(crate) fn set_page(&self, until: Option<MonoTime>) {
         *self.page_until.lock() = until;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_random::SplitMix;
 use ottla_view::{
     ChangeCursor, CursorExpired, Entry, KeyPosition, KeySelection, KeyState, KeyView, NewRecord,
+    SelectionIndex,
 };
 
 /// The offset of each key's value.
@@ -309,4 +310,78 @@ fn a_reader_that_never_catches_up_still_gets_the_busiest_key() {
         seen_offsets.extend(reader.keys.get(&b"busy"[..]).copied());
     }
     assert!(reader.cursor.has_reached(0) && seen_offsets.len() >= 2, "{seen_offsets:?}");
+}
+
+/// Goal: a reader that sleeps until the index names it, and skips all other changes, still gets each change that it selects.
+#[test]
+fn readers_that_wait_for_the_index_agree_with_a_map() {
+    let selections = [
+        all(),
+        KeySelection { prefix: b"2".into(), ..all() },
+        KeySelection { prefix: b"31".into(), ..all() },
+        KeySelection { keys: ["1", "21", "22"].map(Vec::from).into(), ..all() },
+        KeySelection { keys: [b"absent".into()].into(), ..all() },
+    ];
+    let mut rng = SplitMix::new(1);
+    let mut view = KeyView::default();
+    let mut records = LastRecords::new();
+    let mut index = SelectionIndex::default();
+    (0..).zip(&selections).for_each(|(number, selection)| index.insert(number, selection));
+    index.insert(9, &selections[1]);
+    index.remove(9, &selections[1]);
+    let mut readers = selections.map(|selection| Reader::new(&view, selection));
+    assert!(readers.iter_mut().all(|reader| reader.read(&view, 1)));
+    let mut offsets = 0..;
+    for _ in 0..500 {
+        let before = view.last_change();
+        for offset in offsets.by_ref().take(rng.below(6)) {
+            let key = rng.below(400).to_string().replace('0', "").into_bytes();
+            let value = (rng.below(3) > 0).then_some(&b""[..]);
+            let text = text_of(&key);
+            view.apply(&NewRecord { key_text: text.as_deref(), ..record(offset, &key, value) });
+            records.entry(key).or_default().insert(0, (7, offset, value.is_some()));
+        }
+        let mut first_changes = [view.last_change() + 1; 5];
+        index.find_readers(&view, before, |reader, change| {
+            assert!(reader < 4, "reader {reader} selects no key of the view");
+            first_changes[reader as usize] = first_changes[reader as usize].min(change);
+        });
+        for (reader, first_change) in readers.iter_mut().zip(first_changes) {
+            reader.cursor.skip_through(first_change - 1);
+            assert!(reader.read(&view, 100));
+            assert_eq!(reader.keys, expected(&records, &reader.selection));
+        }
+    }
+}
+
+/// Goal: for a reader that stores values by the text forms of their keys, it does not matter when it began.
+#[test]
+fn an_old_and_a_new_reader_agree_about_keys_with_one_text_form() {
+    let read = |view: &KeyView, cursor: &mut ChangeCursor, offset: &mut Option<i64>| {
+        let mut take = |state: &KeyState<'_>| {
+            for entry in state.updates().chain(view.values_to_repeat(state, &all())) {
+                *offset = entry.value().map(|_| entry.offset);
+            }
+            true
+        };
+        assert!((0..3).any(|_| cursor.read(view, &all(), &mut take).unwrap()));
+    };
+    let spellings: [&[u8]; 3] = [b"tea", br#""tea""#, br#""te\u0061""#];
+    let mut rng = SplitMix::new(1);
+    let mut view = KeyView::default();
+    let mut cursor = ChangeCursor::new(&view);
+    let mut old = None;
+    for offset in 0..500 {
+        let key = spellings[rng.below(3)];
+        view.apply(&NewRecord {
+            partition: rng.below(2) as i32,
+            timestamp: offset + rng.below_i64(4),
+            key_text: (key != b"tea").then_some("tea"),
+            ..record(offset, key, (rng.below(2) > 0).then_some(b""))
+        });
+        read(&view, &mut cursor, &mut old);
+        let mut new = None;
+        read(&view, &mut ChangeCursor::new(&view), &mut new);
+        assert_eq!(old, new, "offset {offset}");
+    }
 }

@@ -20,6 +20,8 @@ use crate::net::{Disconnector, Listener, Stream};
 
 mod disconnect;
 
+pub use disconnect::UnsentLimiter;
+
 /// Connections the kernel queues until they are accepted.
 pub const LISTEN_BACKLOG: i32 = 4096;
 
@@ -161,6 +163,12 @@ impl OsStream {
     /// Those of recv(2).
     pub async fn peek(&self, into: &mut [u8]) -> io::Result<usize> {
         self.socket.peek(into).await
+    }
+
+    /// A handle with which another owner can shorten the socket's send queue later.
+    pub fn unsent_limiter(&mut self) -> UnsentLimiter {
+        let new = || disconnect::SharedDescriptor::new(&self.socket);
+        self.shared.get_or_insert_with(new).unsent_limiter()
     }
 
     /// The two ends of a connection that no other process can reach. They have no addresses.

@@ -1,11 +1,13 @@
 //! Writes the response of one server-sent event stream. If the stream has several topics, they all share this writer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_env::{Env, MonoTime};
 use ottla_http::answer::ChunkSender;
 use ottla_http::started::StartedNode;
+use ottla_protocol::Str;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::event::RecordEvent;
@@ -16,6 +18,7 @@ use super::reader::MEMORY_PAUSE;
 pub(super) const PIECE_BYTES: usize = 32 << 10;
 /// A silent stream sends a comment after this time, so that proxies keep it and a lost client is noticed.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
+const TIME_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The shared writer of a stream. Only one topic at a time may write, because an event's id holds the positions in all topics, and
 /// a client that resumes from it must lose nothing. So the id may cover only events that were written before it.
@@ -29,6 +32,10 @@ pub(super) struct EventWriter {
     positions: Vec<String>,
     piece: String,
     sent_at: MonoTime,
+    opened_at: MonoTime,
+    told_time: Option<MonoTime>,
+    /// For each topic whose state lags, the time of the changes that the client has.
+    lagging: BTreeMap<Str, MonoTime>,
 }
 
 impl StreamOutput {
@@ -41,6 +48,9 @@ impl StreamOutput {
             positions,
             piece: String::new(),
             sent_at,
+            opened_at: sent_at,
+            told_time: None,
+            lagging: BTreeMap::new(),
         }))
     }
 
@@ -76,6 +86,36 @@ impl EventWriter {
 
     pub(super) fn push(&mut self, text: &str) {
         self.piece.push_str(text);
+    }
+
+    /// `None` says that the next events make the topic's state current.
+    pub(super) fn set_lag(&mut self, topic: &Str, current_at: Option<MonoTime>) {
+        match current_at {
+            Some(time) => self.lagging.insert(topic.clone(), time),
+            None => self.lagging.remove(topic),
+        };
+    }
+
+    /// Adds a comment with the time up to which the client's state is current, in milliseconds since the stream began. A client
+    /// compares it with its own clock, and so also learns how long the events have waited in proxies and sockets.
+    pub(super) fn push_time(&mut self) {
+        let time = self.state_time();
+        self.told_time = Some(time);
+        self.push(&format!(": {}\n\n", time.since(self.opened_at).as_millis()));
+    }
+
+    pub(super) fn push_time_if_due(&mut self) {
+        let is_due = match self.told_time {
+            Some(told) => self.state_time() >= told + TIME_INTERVAL,
+            None => self.node.env.now() >= self.opened_at + TIME_INTERVAL,
+        };
+        if is_due {
+            self.push_time();
+        }
+    }
+
+    fn state_time(&self) -> MonoTime {
+        self.lagging.values().copied().min().unwrap_or_else(|| self.node.env.now())
     }
 
     /// Adds the data of an event, and sends the piece if it is full. A large event is not copied for each stream.

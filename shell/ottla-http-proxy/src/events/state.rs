@@ -16,7 +16,7 @@ use ottla_http::error::HttpResult;
 use ottla_http::started::StartedNode;
 use ottla_http::work::HttpWork;
 use ottla_http_records::topics::FoundTopic;
-use ottla_http_records::views::{self, Freshness, ViewHandle, ViewRecord};
+use ottla_http_records::views::{self, Freshness, KeySubscription, ViewHandle, ViewRecord};
 use ottla_http_records::{leadership, payload};
 use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_view::{ChangeCursor, CursorExpired};
@@ -28,12 +28,14 @@ use super::key_query::KeyQuery;
 use super::output::{PIECE_BYTES, StreamOutput};
 use super::recent_changes::RecentChanges;
 use super::sent_keys::SentKeys;
+use super::state_lag::StateLag;
 
 pub(super) struct StateStream<'a> {
     call: &'a HttpCall,
     node: &'a Arc<StartedNode>,
     recent: &'a RecentChanges,
     source: StateSource,
+    subscription: KeySubscription,
     sent: SentKeys,
 }
 
@@ -74,6 +76,7 @@ impl StateSource {
         }
         let view = views::open(call.node()?, topic, query.freshness).await?;
         call.peer.is_watched.store(true, Relaxed);
+        call.peer.limit_unsent_bytes(UNSENT_BYTES_MAX);
         Ok(StateSource { view, query, format, filter })
     }
 
@@ -87,6 +90,7 @@ impl StateSource {
             call,
             node: call.node()?,
             recent,
+            subscription: self.view.subscribe_to_keys(&self.query.selection),
             source: self,
             sent: SentKeys::new(false),
         };
@@ -109,6 +113,8 @@ impl StateStream<'_> {
         // The caller is ready once it has this change. The number is unknown while an open transaction hides records.
         let mut ready_change = None;
         let mut has_told_wait = false;
+        let mut is_at_end = false;
+        let mut lag = StateLag::default();
         let mut counts_due_at = self.node.env.now();
         self.sent = SentKeys::new(self.source.filter.is_some());
         loop {
@@ -117,12 +123,19 @@ impl StateStream<'_> {
             leadership::require_current_metadata(self.node)?;
             changed.mark_unchanged();
             let missing = if is_ready { None } else { self.source.view.missing_records() };
-            let Some(batch) = self.read(&mut cursor, generation) else { return Ok(()) };
+            let Some(batch) = self.read(&mut cursor, generation, is_at_end) else { return Ok(()) };
+            let current_at = lag.note_read(self.node.env.now(), batch.last_change, |change| {
+                cursor.has_reached(change)
+            });
             let events = self.encode(&batch, generation).await?;
             if missing.is_none() {
                 ready_change.get_or_insert(batch.last_change);
             }
             let mut writer = output.lock().await;
+            writer.set_lag(&topic, current_at);
+            if !is_ready || !is_at_end || !events.is_empty() {
+                writer.push_time_if_due();
+            }
             writer.push(&std::mem::take(&mut opening));
             for (name, event) in &events {
                 writer.push(name);
@@ -133,6 +146,7 @@ impl StateStream<'_> {
                 && let Some(changed_counts_event) = filter.changed_counts_event()
             {
                 counts_due_at = self.node.env.now() + COUNTS_INTERVAL;
+                writer.push_time_if_due();
                 writer.push(&changed_counts_event);
             }
             if let Some(message) = missing
@@ -152,7 +166,7 @@ impl StateStream<'_> {
             writer.flush().await;
             // Only a write shows whether a client that has closed its side still reads. Until then its view cannot give way.
             if writer.is_silent() || self.call.peer.has_left.load(Relaxed) {
-                writer.push(":\n\n");
+                writer.push_time();
                 writer.flush().await;
             }
             drop(writer);
@@ -161,7 +175,7 @@ impl StateStream<'_> {
                 .iter()
                 .map(|change| payload::size_of_record(&change.copy.record))
                 .sum();
-            let is_at_end = batch.is_at_end;
+            is_at_end = batch.is_at_end;
             drop((batch, events));
             if bytes > 0 {
                 self.node
@@ -170,7 +184,11 @@ impl StateStream<'_> {
                     .await;
             }
             if is_at_end {
-                let _sender_is_in_the_view = changed.changed().await;
+                tokio::select! {
+                    biased;
+                    () = self.subscription.changed() => {}
+                    _sender_is_in_the_view = changed.changed() => {}
+                }
             } else {
                 tokio::task::yield_now().await;
             }
@@ -178,7 +196,12 @@ impl StateStream<'_> {
     }
 
     /// `None` if the cursor is no longer valid.
-    fn read(&self, cursor: &mut ChangeCursor, generation: u64) -> Option<ChangeBatch> {
+    fn read(
+        &self,
+        cursor: &mut ChangeCursor,
+        generation: u64,
+        was_at_end: bool,
+    ) -> Option<ChangeBatch> {
         let StateSource { view, query, .. } = &self.source;
         let mut changes = Vec::new();
         let mut bytes = 0;
@@ -186,15 +209,24 @@ impl StateStream<'_> {
             if current != generation {
                 return Err(CursorExpired);
             }
+            let last_unselected = self.subscription.take_last_unselected(keys);
+            if was_at_end {
+                cursor.skip_through(last_unselected);
+            }
             let began_at = cursor.began_at();
             let is_at_end = cursor.read(keys, &query.selection, |state| {
-                for entry in state.updates() {
+                let is_news = state.last_change() > began_at;
+                let repeated = keys.values_to_repeat(state, &query.selection);
+                let updates = state.updates().map(|entry| (entry, is_news));
+                for (entry, is_news) in
+                    updates.chain(repeated.into_iter().map(|entry| (entry, false)))
+                {
                     bytes += entry.size() + EVENT_OVERHEAD_BYTES;
                     let copy = ViewRecord::of(&view.topic.name, entry);
                     changes.push(KeyChange {
                         number: entry.change,
                         is_identified_by_text: entry.identifying_text().is_some(),
-                        is_news: state.last_change() > began_at,
+                        is_news,
                         copy,
                     });
                 }
@@ -268,6 +300,8 @@ impl StateStream<'_> {
 
 /// The event `unmatched` would otherwise follow each change that the filter cannot judge.
 const COUNTS_INTERVAL: Duration = Duration::from_secs(1);
+/// The kernel would queue megabytes for a slow client, which would then get old values in place of the newest ones.
+const UNSENT_BYTES_MAX: u32 = 16 << 10;
 const GONE: &str = "event: gone\n";
 /// The text of an event beside key, value and headers, roughly.
 const EVENT_OVERHEAD_BYTES: usize = 128;

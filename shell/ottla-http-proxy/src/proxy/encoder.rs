@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 /// Time limit for the work on the records of one request, or on one group of a stream.
 const WORK_MAX: Duration = Duration::from_secs(60);
 
-pub(super) struct RequestEncoder<'a> {
+pub(crate) struct RequestEncoder<'a> {
     work: &'a HttpWork,
     /// The number of bytes by which encoding has made the records larger than the request body. The defaults of a schema can turn
     /// `{}` into a megabyte.
@@ -27,7 +27,7 @@ pub(super) struct RequestEncoder<'a> {
 
 impl<'a> RequestEncoder<'a> {
     /// Creates the encoder. Keep it until the records are written, because it holds their memory reservation.
-    pub(super) fn new(call: &HttpCall, work: &'a HttpWork) -> HttpResult<RequestEncoder<'a>> {
+    pub(crate) fn new(call: &HttpCall, work: &'a HttpWork) -> HttpResult<RequestEncoder<'a>> {
         let node = call.node()?;
         let grown_bytes_max = request_body::bytes_max(node);
         let memory = node.memory.hold(0)?;
@@ -42,7 +42,7 @@ impl<'a> RequestEncoder<'a> {
 
     /// Encodes one key or value. Call it inside [`HttpWork::run`]. `wrong` builds the error for JSON that does not fit the format
     /// or schema.
-    pub(super) async fn encode(
+    pub(crate) async fn encode(
         &mut self,
         (format, schema): (PayloadFormat, Option<&WriterSchema>),
         json: Option<&RawValue>,

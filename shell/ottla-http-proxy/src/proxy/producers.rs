@@ -24,10 +24,10 @@ pub(super) const RECORD_OVERHEAD_BYTES: usize = 512;
 
 type CallerProducer = Result<Arc<(Producer<OsEnv>, Client<OsEnv>)>, Error>;
 
-pub(super) struct CallerProducers(IdleTable<HttpCaller, CallerProducer>);
+pub(crate) struct CallerProducers(IdleTable<HttpCaller, CallerProducer>);
 
 /// A caller's producer, and the topic of the path.
-pub(super) struct TopicWriter {
+pub(crate) struct TopicWriter {
     shared: Arc<(Producer<OsEnv>, Client<OsEnv>)>,
     pub(super) topic: FoundTopic,
 }
@@ -38,7 +38,7 @@ impl CallerProducers {
     }
 
     /// Creates a missing topic if the node and the caller's rights allow that, as for any producer.
-    pub(super) async fn writer(&self, call: &HttpCall) -> HttpResult<TopicWriter> {
+    pub(crate) async fn writer(&self, call: &HttpCall) -> HttpResult<TopicWriter> {
         let node = call.node()?;
         let shared = self.0.get(&call.caller, node.env.now(), || {
             let client = node.client(&call.caller);
@@ -77,7 +77,7 @@ impl CallerProducers {
 
 impl TopicWriter {
     /// Sends the records in their order, and waits for the outcome of each.
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         records: Vec<ProducerRecord>,
     ) -> Vec<Result<Delivered, Error>> {

@@ -25,7 +25,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 type InstanceKey = [String; 3];
 
 pub(crate) struct ProxyState {
-    pub(super) producers: CallerProducers,
+    pub(crate) producers: CallerProducers,
     instances: Mutex<BTreeMap<InstanceKey, Arc<ConsumerInstance>>>,
 }
 

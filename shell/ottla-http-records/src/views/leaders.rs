@@ -184,8 +184,9 @@ impl LeaderWatch<'_> {
         }
         if has_start_moved {
             let log_start_offset = |index: i32| partitions[index as usize].log_start_offset;
+            let last_change = state.keys.last_change();
             work::aside(true, || state.keys.expire(log_start_offset));
-            self.view.changed.send_replace(());
+            self.view.subscribers.announce(&state.keys, last_change);
         }
         let high_watermarks = ends.iter().map(|end| end.offset).collect();
         state.progress.add_round(Round { number, began_at, high_watermarks });

@@ -252,6 +252,7 @@ impl Loader<'_> {
             // Leader epochs never fall within one log, so a lower epoch means that the log was replaced. The first read of the
             // topic is exempt, because a restored or migrated log may have epochs in any order.
             if before.0 && leader_epoch < own.record_epoch {
+                self.view.subscribers.announce(&state.keys, last_change);
                 return Err(Interruption::Reload(format!("partition {partition} has another log")));
             }
             own.record_epoch = leader_epoch;
@@ -280,6 +281,7 @@ impl Loader<'_> {
                 state.keys.reapply_tombstone(&record);
             }
         }
+        self.view.subscribers.announce(&state.keys, last_change);
         for (index, partition) in self.partitions.iter().enumerate() {
             if let Some(position) = self.consumer.position(partition) {
                 state.progress.advance(index, position, counts[index]);
@@ -299,13 +301,9 @@ impl Loader<'_> {
         }
         state.progress.complete_rounds();
         let has_progressed = before != (state.progress.is_loaded(), state.progress.completed_round);
-        let has_changed = state.keys.last_change() != last_change;
         drop(guard);
         if has_progressed {
             self.view.progressed.send_replace(());
-        }
-        if has_changed {
-            self.view.changed.send_replace(());
         }
         Ok(())
     }

@@ -19,11 +19,12 @@ use ottla_http::memory::HeldMemory;
 use ottla_http::work;
 use ottla_protocol::Str;
 use ottla_protocol::records::TimestampType;
-use ottla_view::{Entry, KeyView};
+use ottla_view::{Entry, KeySelection, KeyView};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
 use super::progress::ViewProgress;
+use super::subscribers::{KeySubscription, ViewSubscribers};
 use crate::key_text;
 use crate::topics::FoundTopic;
 
@@ -36,8 +37,9 @@ pub struct TopicView {
     pub(super) round_wanted: Notify,
     /// Wakes the requests that wait for the view to catch up, and also the view's own task.
     pub(super) progressed: watch::Sender<()>,
-    /// Wakes the streams after a change, and at least every few seconds.
+    /// Wakes all streams when the view is cleared, and at least every few seconds.
     pub(super) changed: watch::Sender<()>,
+    pub(super) subscribers: ViewSubscribers,
     /// The number of requests and streams that hold a [`ViewHandle`].
     users: AtomicUsize,
     used_at: Mutex<MonoTime>,
@@ -101,6 +103,7 @@ impl TopicView {
             round_wanted: Notify::new(),
             progressed: watch::Sender::new(()),
             changed: watch::Sender::new(()),
+            subscribers: ViewSubscribers::default(),
             users: AtomicUsize::new(0),
             used_at: Mutex::new(env.now()),
         }
@@ -120,9 +123,13 @@ impl TopicView {
         }
     }
 
-    /// Wakes after each change, and at least every few seconds.
+    /// Wakes when the view is cleared, and at least every few seconds.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
+    }
+
+    pub fn subscribe_to_keys(&self, selection: &KeySelection) -> KeySubscription {
+        self.subscribers.add(selection)
     }
 
     /// The time since which nobody has used the view. `None` while a request or a stream does.

@@ -1,4 +1,4 @@
-//! Lets another thread shut a socket down, without a second file descriptor for each connection.
+//! Lets another thread shut a socket down or limit its queue, without a second file descriptor for each connection.
 
 #![allow(unsafe_code)]
 
@@ -25,6 +25,29 @@ impl SharedDescriptor {
             let socket = unsafe { BorrowedFd::borrow_raw(number) };
             let _already_closed = rustix::net::shutdown(socket, rustix::net::Shutdown::Both);
         })
+    }
+
+    pub(super) fn unsent_limiter(&self) -> UnsentLimiter {
+        UnsentLimiter(Arc::clone(&self.0))
+    }
+}
+
+/// Limits the bytes that a socket keeps before it sends them (`TCP_NOTSENT_LOWAT`). Bytes in flight do not count, so a fast link stays
+/// fast.
+pub struct UnsentLimiter(Arc<Mutex<Option<RawFd>>>);
+
+impl UnsentLimiter {
+    /// Does nothing if the socket is closed, or if the system lacks the option.
+    pub fn set(&self, bytes: u32) {
+        let descriptor = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(number) = *descriptor else { return };
+        // SAFETY: the socket is open while its number is here, and the lock keeps the number here.
+        let socket = unsafe { BorrowedFd::borrow_raw(number) };
+        #[cfg(target_os = "linux")]
+        let _only_the_queue_is_longer =
+            socket2::SockRef::from(&socket).set_tcp_notsent_lowat(bytes);
+        #[cfg(not(target_os = "linux"))]
+        let _unused = (socket, bytes);
     }
 }
 
