@@ -216,7 +216,7 @@ class StreamDelay {
   /** Call it when events have arrived. It is empty if they are recent, or if the node sends no time. */
   problem() {
     const delayMs = this.#nodeMs === undefined ? 0 : performance.now() - this.#origin - this.#nodeMs
-    return delayMs > DELAY_MAX_MS ? `the connection is slow: values are ${Math.round(delayMs / 1000)} s old` : ''
+    return delayMs > DELAY_MAX_MS ? `the connection is slow: values may be ${Math.round(delayMs / 1000)} s old` : ''
   }
 }
 

@@ -136,6 +136,6 @@ test('a page asks for each key of a list, and is not live while its events come 
   assert.equal(asking.mock.calls[0].arguments[0], 'http://node/topics/t/events?from=state&key=a&key=b')
   nowMs = 30_000
   assert.equal(await statusAfter(`: 2000\n\n${record}`), 'loading')
-  assert.equal(state.problem, 'the connection is slow: values are 28 s old')
+  assert.equal(state.problem, 'the connection is slow: values may be 28 s old')
   assert.equal(await statusAfter(`: 29000\n\n${record}`), 'live')
 })

@@ -40,8 +40,6 @@ mod recent_changes;
 
 mod sent_keys;
 
-mod state_lag;
-
 mod state;
 
 mod response;

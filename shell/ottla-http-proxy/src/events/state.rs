@@ -28,7 +28,6 @@ use super::key_query::KeyQuery;
 use super::output::{PIECE_BYTES, StreamOutput};
 use super::recent_changes::RecentChanges;
 use super::sent_keys::SentKeys;
-use super::state_lag::StateLag;
 
 pub(super) struct StateStream<'a> {
     call: &'a HttpCall,
@@ -114,7 +113,7 @@ impl StateStream<'_> {
         let mut ready_change = None;
         let mut has_told_wait = false;
         let mut is_at_end = false;
-        let mut lag = StateLag::default();
+        let mut lagging_since = None;
         let mut counts_due_at = self.node.env.now();
         self.sent = SentKeys::new(self.source.filter.is_some());
         loop {
@@ -124,15 +123,15 @@ impl StateStream<'_> {
             changed.mark_unchanged();
             let missing = if is_ready { None } else { self.source.view.missing_records() };
             let Some(batch) = self.read(&mut cursor, generation, is_at_end) else { return Ok(()) };
-            let current_at = lag.note_read(self.node.env.now(), batch.last_change, |change| {
-                cursor.has_reached(change)
-            });
+            // A reader that lags passes over the keys that change meanwhile, so only the end proves that it has recent values of all.
+            lagging_since =
+                if batch.is_at_end { None } else { lagging_since.or(Some(self.node.env.now())) };
             let events = self.encode(&batch, generation).await?;
             if missing.is_none() {
                 ready_change.get_or_insert(batch.last_change);
             }
             let mut writer = output.lock().await;
-            writer.set_lag(&topic, current_at);
+            writer.set_lag(&topic, lagging_since);
             if !is_ready || !is_at_end || !events.is_empty() {
                 writer.push_time_if_due();
             }
