@@ -129,6 +129,24 @@ fn a_running_cluster_makes_way_for_a_snapshot_and_deletes_nothing_while_that_run
     });
 }
 
+/// The objects may be the other cluster's records, which a delay of 0 would delete.
+#[test]
+fn health_does_not_advise_ending_the_wait_while_another_cluster_uses_the_bucket() {
+    on_site(ONE, &[], async |site| {
+        site.create(&[TIERED, EVICT_ALL]).await;
+        site.write_and_evict(8).await;
+        site.stop(0).await;
+        site.start(0).await;
+        let claim = TierClaim { generation: 0, node_id: 1, sequence: 900, process: Uuid::ONE };
+        let name = format!("{}/claims/{claim}", site.node(0).broker.cluster_id());
+        site.store.bucket.put(&name, Default::default()).await.unwrap();
+        site.admin().delete_topic(&"t".into()).await.unwrap();
+        site.sleep(30).await;
+        let notes = site.admin().cluster_status().await.unwrap().notes().concat();
+        assert!(notes.contains("another cluster") && !notes.contains("delay.ms=0"), "{notes}");
+    });
+}
+
 #[test]
 fn a_topic_whose_tiering_was_rehearsed_in_a_copy_keeps_its_start() {
     on_site(ONE, &[], async |site| {
