@@ -19,6 +19,7 @@ use super::fetchers::{Fetchers, UnreachableLeaders};
 use crate::host::{HostSecurity, ReplicaHandles};
 use crate::identity::{NodeIdentity, SharedConfig};
 use crate::partition::registry::{Assigned, HostedPartition, PartitionRegistry};
+use crate::partition::replica_context::PartitionKey;
 
 mod effects;
 mod log_config;
@@ -28,7 +29,7 @@ mod proofs;
 mod strays;
 
 use effects::RecordEffects;
-use proofs::RemovalProofs;
+use proofs::{LogHome, RemovalProofs};
 
 /// The replicas of this node, and its dynamic settings.
 pub struct ReplicaDriver<E: Env> {
@@ -97,9 +98,7 @@ impl<E: Env> ReplicaDriver<E> {
     /// Notes which replicas and topics a batch of committed records removes. This is also called before the first image is applied.
     pub fn witness(&self, image: &MetadataImage, records: &[MetadataRecord]) {
         if self.config.get().is_broker() {
-            let home =
-                |(topic_id, index)| Some(self.data_dirs.partition(topic_id, index)?.directory_id());
-            self.proofs.lock().note(image, records, &home);
+            self.proofs.lock().note(image, records, &|key| self.home(key));
             for record in records {
                 if let MetadataRecord::RemoveTopic(removed) = record
                     && self.config.get().ottla.tier_url.is_some()
@@ -108,6 +107,13 @@ impl<E: Env> ReplicaDriver<E> {
                 }
             }
         }
+    }
+
+    fn home(&self, (topic_id, index): PartitionKey) -> Option<LogHome> {
+        // The copy comes first, because it may replace the log at any time.
+        let copy = self.data_dirs.iter().find_map(|dir| dir.copy(topic_id, index));
+        let current = self.data_dirs.partition(topic_id, index)?.directory_id();
+        Some(LogHome { current, future: copy.map(|copy| copy.directory_id()) })
     }
 
     /// Notes a metadata snapshot, and sets aside the logs that it does not assign to this node. They cannot simply be deleted: a
@@ -126,11 +132,10 @@ impl<E: Env> ReplicaDriver<E> {
             if continues_own && knew_all_logs && image.topics.by_id(log.id().topic_id).is_none() {
                 self.proofs.lock().note_deleted(log.id().topic_id);
             }
-            self.proofs.lock().note_snapshot(
-                image,
-                (log.id().topic_id, log.id().partition),
-                log.directory_id(),
-            );
+            let key = (log.id().topic_id, log.id().partition);
+            if let Some(home) = self.home(key) {
+                self.proofs.lock().note_snapshot(image, key, home);
+            }
         }
         if !self.has_roles.load(Ordering::SeqCst) {
             return Ok(());

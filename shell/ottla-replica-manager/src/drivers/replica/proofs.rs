@@ -29,6 +29,14 @@ pub(super) struct RemovalProofs {
     doubted_since: BTreeMap<PartitionKey, (i32, LogDoubt)>,
 }
 
+/// The data directories of a partition's log on this node.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LogHome {
+    pub(super) current: Uuid,
+    /// The target of a move. The metadata names it before the copy replaces the log, which is no sign of another log.
+    pub(super) future: Option<Uuid>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StrayDecision {
     Delete(RemovalReason),
@@ -41,12 +49,12 @@ impl RemovalProofs {
         Self { node_id, elsewhere, topics, replicas, doubted_since }
     }
 
-    /// Notes a batch of records. `image` includes them. `home` gives the directory of a partition's log, if the node has one.
+    /// Notes a batch of records. `image` includes them. `home` gives the directories of a partition's log, if the node has one.
     pub(super) fn note(
         &mut self,
         image: &MetadataImage,
         records: &[MetadataRecord],
-        home: &dyn Fn(PartitionKey) -> Option<Uuid>,
+        home: &dyn Fn(PartitionKey) -> Option<LogHome>,
     ) {
         for record in records {
             match record {
@@ -86,7 +94,12 @@ impl RemovalProofs {
     }
 
     /// Notes the state that a snapshot has for one of this node's logs.
-    pub(super) fn note_snapshot(&mut self, image: &MetadataImage, key: PartitionKey, home: Uuid) {
+    pub(super) fn note_snapshot(
+        &mut self,
+        image: &MetadataImage,
+        key: PartitionKey,
+        home: LogHome,
+    ) {
         let Some(now) = image.topics.partition(key.0, key.1) else { return };
         if self.is_here(key, now, Some(home)) && now.may_lead(self.node_id) {
             self.doubted_since.remove(&key);
@@ -101,10 +114,12 @@ impl RemovalProofs {
         &mut self,
         key: PartitionKey,
         now: &PartitionRegistration,
-        home: Option<Uuid>,
+        home: Option<LogHome>,
     ) -> bool {
+        let is_foreign =
+            |id| home.is_some_and(|home| home.current != id && home.future != Some(id));
         match now.directory(self.node_id).filter(|id| !directory::is_reserved(*id)) {
-            Some(id) if home.is_some_and(|home| home != id) => self.elsewhere.insert(key, id),
+            Some(id) if is_foreign(id) => self.elsewhere.insert(key, id),
             Some(_) => self.elsewhere.remove(&key),
             None => None,
         };

@@ -9,6 +9,7 @@ use super::*;
 
 const ID: Uuid = Uuid([7; 16]);
 const HOME: Uuid = Uuid([8; 16]);
+const OTHER: Uuid = Uuid([9; 16]);
 const DELETED: Option<StrayDecision> = Some(StrayDecision::Delete(RemovalReason::ReplicaRemoved));
 const KEPT: Option<StrayDecision> = Some(StrayDecision::SetAside(AsideReason::NotAssigned));
 
@@ -49,7 +50,7 @@ impl Step {
                     PartitionRecord { isr, leader: -1, leader_epoch, ..first_state() }.into(),
                 );
             }
-            Step::OtherDisk => change.directories = Some(vec![Uuid([9; 16]); 3]),
+            Step::OtherDisk => change.directories = Some(vec![OTHER; 3]),
             Step::OwnDisk => change.directories = Some(vec![HOME; 3]),
             Step::Rejoins => {
                 (change.isr, change.leader_recovery_state) = (Some(vec![1, 2]), RECOVERED);
@@ -79,19 +80,25 @@ fn first_state() -> PartitionRecord {
     }
 }
 
-fn decision(history: &[Step], last_epoch: i32) -> Option<StrayDecision> {
+/// Reads a history while the log is at `home`.
+fn read(history: &[Step], home: LogHome) -> (RemovalProofs, Controller) {
     let topic = TopicRecord { name: "t".into(), topic_id: ID, ..Default::default() };
     let mut machine = Controller::from_snapshot(&[topic.into(), first_state().into()], 9).unwrap();
     let mut proofs = RemovalProofs::new(2);
     for step in history {
         if let Some(record) = step.record() {
             machine.replay(&record).unwrap();
-            proofs.note(machine.image(), &[record], &|_| Some(HOME));
+            proofs.note(machine.image(), &[record], &|_| Some(home));
         } else {
             proofs = RemovalProofs::new(2);
-            proofs.note_snapshot(machine.image(), (ID, 0), HOME);
+            proofs.note_snapshot(machine.image(), (ID, 0), home);
         }
     }
+    (proofs, machine)
+}
+
+fn decision(history: &[Step], last_epoch: i32) -> Option<StrayDecision> {
+    let (proofs, machine) = read(history, LogHome { current: HOME, future: None });
     proofs.decision(machine.image(), (ID, 0), Some(last_epoch), HOME)
 }
 
@@ -130,5 +137,17 @@ fn a_log_is_deleted_only_on_proof() {
             expected,
             "{history:?}, log of epoch {last_epoch}"
         );
+    }
+}
+
+#[test]
+fn a_move_between_directories_casts_no_doubt_on_a_log() {
+    for history in [&[Step::OtherDisk][..], &[Step::OtherDisk, Step::Snapshot]] {
+        let doubt = |future| {
+            read(history, LogHome { current: HOME, future }).0.doubt((ID, 0), Some(4), HOME)
+        };
+        assert_eq!(doubt(Some(OTHER)), None, "{history:?}");
+        assert_eq!(doubt(Some(Uuid([10; 16]))), Some(LogDoubt::Unknown), "{history:?}");
+        assert_eq!(doubt(None), Some(LogDoubt::Unknown), "{history:?}");
     }
 }
