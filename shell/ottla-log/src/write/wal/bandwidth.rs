@@ -3,8 +3,9 @@
 //! Slow writes of the write-ahead log begin the scarcity. Quick writes must not end it, because writing once makes them quick, and
 //! the two ways would alternate. It ends when the load has fallen to a rate that the disk is known to bear twice.
 //!
-//! A stall of the disk begins a scarcity too, and shows a rate that is far too low. A modest load would then wait for large steps
-//! for ever. So it also ends for a load that the cheapest cloud volume bears twice, but four times later after each relapse.
+//! A stall of the disk begins a scarcity too, and shows a rate that is far too low. The load would then wait for large steps for
+//! ever. Only a new attempt tells a stall from a limit. So two writes are tried again after a second, and far later after each
+//! relapse. A load that the cheapest cloud volume bears twice gets more attempts.
 
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub(super) struct BandwidthWatch {
     logged_bytes: u64,
     /// The intervals in a row whose load was bearable.
     calm_intervals: u32,
+    /// When two writes are tried again, whatever the load.
+    retry_at: MonoTime,
     /// When the last scarcity ended while the load went on.
     relieved_at: Option<MonoTime>,
     /// The scarcities in a row that have returned within [`RELAPSE_TIME`].
@@ -65,19 +68,28 @@ impl BandwidthWatch {
             self.slow_bytes += bytes;
             self.slow_time += time;
         }
-        if self.slow_writes < SLOW_WRITES_MIN || self.slow_time < SLOW_TIME_MIN {
+        // A disk that has proven to be quick has more likely stalled than lost its rate.
+        let is_proven_quick = 2 * self.bearable_rate > SLOW_RATE_MAX;
+        let slow_time_min = if is_proven_quick { INTERVAL } else { SLOW_TIME_MIN };
+        if self.slow_writes < SLOW_WRITES_MIN || self.slow_time < slow_time_min {
             return;
         }
         if self.relieved_at.is_some_and(|relieved| now.since(relieved) < RELAPSE_TIME) {
             self.bearable_rate /= 2;
             self.relapses += 1;
-        } else {
+        } else if self.relieved_at.is_some() {
             self.relapses = 0;
         }
         // If the log had the disk for itself, half of its rate is left once the segments are written too.
         self.bearable_rate = self.bearable_rate.max(rate(self.slow_bytes, self.slow_time) * 2 / 5);
         self.is_scarce = true;
         self.calm_intervals = 0;
+        let pause = RETRY_PAUSE.saturating_mul(RETRY_PAUSE_FACTOR.saturating_pow(self.relapses));
+        self.retry_at = now + pause.min(RETRY_PAUSE_MAX);
+        tracing::debug!(
+            self.relapses,
+            "the disk's bandwidth is scarce, so more appends are written once"
+        );
         self.forget_slow_writes();
     }
 
@@ -87,6 +99,10 @@ impl BandwidthWatch {
         if let Some(period_bytes) = self.period_bytes {
             self.is_scarce = lsn / period_bytes % 2 == 1;
             return;
+        }
+        if self.is_scarce && now >= self.retry_at {
+            self.is_scarce = false;
+            self.relieved_at = Some(now);
         }
         let (began, start_lsn) = *self.interval_start.get_or_insert((now, lsn));
         let time = now.since(began);
@@ -134,6 +150,10 @@ const SLOW_TIME_MIN: Duration = Duration::from_millis(120);
 /// Rates are measured over this time, which is much longer than the bursts of the flusher.
 const INTERVAL: Duration = Duration::from_secs(2);
 const CALM_INTERVALS: u32 = 2;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Each attempt that fails makes appends slow for about a second.
+const RETRY_PAUSE_FACTOR: u32 = 64;
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// A scarcity that returns within this time shows that the bearable rate was too high.
 const RELAPSE_TIME: Duration = Duration::from_secs(30);
 
