@@ -23,7 +23,7 @@ const RENEW: i8 = 4;
 const REASON_CHARS_MAX: usize = 300;
 
 /// Acknowledgements as a client sends them.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AckRange {
     pub first: i64,
     pub last: i64,

@@ -99,13 +99,13 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         node.queues.stalls().into_iter().partition(|stall| stall.holds_up_jobs);
     add(
         &format!(
-            "{NOTE_PREFIX}queues have workers and waiting jobs, but stand still: unless their jobs take that long, check the workers with `ottla queue describe`"
+            "{NOTE_PREFIX}queues have workers and waiting jobs, but stand still: unless their jobs take that long, check the workers with `ottla queue describe GROUP`"
         ),
         &mut stalls.iter().map(ToString::to_string),
     );
     add(
         &format!(
-            "{NOTE_PREFIX}partitions of queues stand still, as their jobs are long or fail: see `ottla queue describe`"
+            "{NOTE_PREFIX}partitions of queues stand still, as their jobs are long or fail: see `ottla queue describe GROUP`"
         ),
         &mut delays.iter().map(ToString::to_string),
     );

@@ -78,7 +78,8 @@ impl<J: JobKind> Worker<'_, J> {
         if self.invalid_in_a_row == INVALID_IN_A_ROW_MAX {
             let fault = format!(
                 "{INVALID_IN_A_ROW_MAX} records in a row were rejected: {cause}. If the receiver is at fault, fix it, and \
-                 send the dead letters again with `ottla queue redrive`"
+                 send the dead letters again with `ottla queue redrive {}`",
+                escape_control(&self.group)
             );
             output::eprint_line(&format!("warning: {fault}"));
             self.invalid_run = Some(fault);
@@ -119,8 +120,13 @@ impl<J: JobKind> Worker<'_, J> {
     }
 
     pub(super) fn release_waiting(&mut self) {
+        let outage = self.dispatcher.outage.as_ref().map(|outage| outage.cause.as_str());
+        let cause = match outage.or(self.dispatcher.postponed().map(|(_, cause)| cause)) {
+            Some(cause) => format!("this worker stops while records wait: {cause}"),
+            None => "this worker stops".to_owned(),
+        };
         let records = self.dispatcher.remove_if(|_| true);
-        self.release_all(records, "this worker stops");
+        self.release_all(records, &cause);
     }
 
     /// An outage holds hundreds of records. So after the first few, only those get a line that may be given up.

@@ -6,7 +6,7 @@
 //! attempts, and pausing for one bad record would stop all others.
 //!
 //! A record that the service has asked to get later is never blamed. While others pass, it is postponed: it stays locked, and is
-//! retried after a back-off of its own.
+//! retried after a back-off of its own. Such retries get at most a quarter of the time, or slow refusals would stop all other keys.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Deref;
@@ -16,7 +16,7 @@ use ottla_client::ConsumedRecord;
 use ottla_env::MonoTime;
 
 use super::job::{ServiceFailure, ServiceFailureKind};
-use super::outage::{Outage, ProbeKind, backoff};
+use super::outage::{BACKOFF_MAX, Outage, ProbeKind, backoff};
 
 #[cfg(test)]
 mod tests;
@@ -28,6 +28,10 @@ pub(super) struct Dispatcher<R> {
     suspects: VecDeque<Suspect<R>>,
     /// The postponed records, each with the time of its retry.
     postponed: Vec<(MonoTime, Suspect<R>)>,
+    /// The running retries of postponed records by their numbers, each with the time of its start.
+    retries: BTreeMap<usize, MonoTime>,
+    /// No postponed record is retried before this time.
+    retries_resume_at: MonoTime,
     /// The first records that have failed since the last success, unless they were known to be bad.
     failed_in_a_row: BTreeSet<RecordPlace>,
     /// The first failure since the last success, and its cause.
@@ -90,6 +94,8 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             waiting: VecDeque::new(),
             suspects: VecDeque::new(),
             postponed: Vec::new(),
+            retries: BTreeMap::new(),
+            retries_resume_at: MonoTime::default(),
             failed_in_a_row: BTreeSet::new(),
             first_failure: None,
             known_bad: BTreeMap::new(),
@@ -145,14 +151,20 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
     /// The record whose job should start now, and the number of that job.
     pub(super) fn start_next(&mut self, now: MonoTime) -> Option<(usize, R)> {
         // In an outage, the retries of postponed records would take the turns of later records, which may pass.
-        if self.outage.is_none() || self.suspects.is_empty() {
+        if self.outage.is_some() && self.suspects.is_empty() {
             let due = self.postponed.extract_if(.., |(retry_at, _)| *retry_at <= now);
             let due = Vec::from_iter(due.map(|(_, suspect)| suspect));
             self.retry(due);
         }
         let number = self.next_number;
         let ready = self.ready().next();
+        let is_due = |(retry_at, _): &(MonoTime, _)| now >= self.retries_resume_at.max(*retry_at);
+        let due = self.postponed.iter().position(is_due);
         let record = match &self.outage {
+            None if let Some(index) = due => {
+                self.retries.insert(number, now);
+                self.postponed.remove(index).1.record
+            }
             None => self.waiting.remove(ready?)?,
             Some(outage) if self.probe.is_some() || now < outage.silent_until => return None,
             Some(outage) => {
@@ -178,7 +190,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
 
     /// Notes that the service has accepted a record. Returns the suspects that are to blame.
     pub(super) fn note_success(&mut self, number: usize, record: &R) -> Vec<Suspect<R>> {
-        let probe = self.take_probe(number);
+        let probe = self.end_job(number);
         if self.outage.is_some() && probe.is_none() {
             return Vec::new();
         }
@@ -209,7 +221,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
     /// Notes that a job has ended in a way that is no comparison for other records. If it has retried a suspect, then the service or
     /// the registry was away and is back.
     pub(super) fn note_no_comparison(&mut self, number: usize) {
-        if self.take_probe(number) == Some(ProbeKind::FirstOfRound) {
+        if self.end_job(number) == Some(ProbeKind::FirstOfRound) {
             let suspects = self.take_suspects(|_| true);
             self.resume(suspects);
         }
@@ -224,7 +236,11 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         random: u64,
     ) -> Option<Suspect<R>> {
         use ServiceFailureKind::{Gone, Other, Throttled, Unreachable};
-        let probe = self.take_probe(number);
+        if let Some(began) = self.retries.get(&number) {
+            let resume_at = now + (now.since(*began) * RETRY_PAUSE_FACTOR).min(BACKOFF_MAX);
+            self.retries_resume_at = self.retries_resume_at.max(resume_at);
+        }
+        let probe = self.end_job(number);
         let place = place(&record);
         let is_blamed = self.outage.is_none()
             && self.suspects.is_empty()
@@ -337,7 +353,9 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         self.records().count() < SUSPECTS_MAX && bytes.sum::<usize>() < SUSPECT_BYTES_MAX
     }
 
-    fn take_probe(&mut self, number: usize) -> Option<ProbeKind> {
+    /// Returns the job's kind if it was the probe.
+    fn end_job(&mut self, number: usize) -> Option<ProbeKind> {
+        self.retries.remove(&number);
         self.probe.take_if(|(probe, _)| *probe == number).map(|(_, kind)| kind)
     }
 
@@ -383,6 +401,8 @@ fn place(record: &ConsumedRecord) -> RecordPlace {
 const SEVERAL: usize = 3;
 /// Quick failures begin an outage only at this number. Otherwise a topic with many bad records would pause all the time.
 const FAILED_IN_A_ROW_MAX: usize = 10;
+/// After a failed retry of a postponed record, the next one waits this many times as long as it has taken.
+const RETRY_PAUSE_FACTOR: u32 = 3;
 const SLOW_FAILURES: Duration = Duration::from_secs(1);
 /// Past these limits, a worker with an outage or postponed records takes no later record. The first is well below the default limit of a partition's locks.
 const SUSPECTS_MAX: usize = 500;

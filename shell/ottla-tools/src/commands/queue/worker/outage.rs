@@ -130,7 +130,7 @@ pub(super) fn backoff(retries: usize) -> Duration {
 
 const LATER_RECORDS_PER_SECOND: u64 = 8;
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15 * 60);
 /// A service that calls itself gone for a shorter time may only be in a deployment.
 const GONE_AFTER: Duration = Duration::from_secs(30);

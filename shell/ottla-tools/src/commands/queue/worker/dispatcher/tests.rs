@@ -201,3 +201,36 @@ fn an_outage_looks_for_another_key_behind_many_records_of_the_suspect() {
     assert!(dispatcher.note_nothing_to_compare(now, true, 0).is_empty());
     assert_eq!(dispatcher.wanted(now, 1), 1);
 }
+
+#[test]
+fn slow_refusals_leave_most_of_the_time_to_other_keys() {
+    let at = |ms: i64| MonoTime::default() + Duration::from_millis(ms.unsigned_abs());
+    let mut dispatcher = Dispatcher::new();
+    let mut now_ms = 0;
+    let mut next_offset = 0;
+    let mut longest_wait_ms = 0;
+    // Five records arrive in a second. The service needs a second to refuse every tenth.
+    while now_ms < 600_000 {
+        if dispatcher.wanted(at(now_ms), 1) > 0 && next_offset * 200 <= now_ms {
+            dispatcher.add(vec![record(next_offset, next_offset)]);
+            next_offset += 1;
+        }
+        match dispatcher.start_next(at(now_ms)) {
+            Some((number, record)) if record.offset % 10 == 5 => {
+                now_ms += 1000;
+                let failure =
+                    ServiceFailure { kind: Unavailable, cause: String::new(), retry_after: None };
+                assert!(
+                    dispatcher.note_failure(at(now_ms), (number, record), failure, 0).is_none()
+                );
+            }
+            Some((number, record)) => {
+                longest_wait_ms = longest_wait_ms.max(now_ms - record.offset * 200);
+                assert!(dispatcher.note_success(number, &record).is_empty());
+            }
+            None => {}
+        }
+        now_ms += 5;
+    }
+    assert!(next_offset > 2900 && longest_wait_ms < 5000, "{next_offset}, {longest_wait_ms} ms");
+}
