@@ -66,8 +66,11 @@ impl ExpiryCheck {
         let since_newest_ms =
             counted_interval_ms(self.now_ms.saturating_sub(newest.time_ms), self.keep_ms).max(0);
         let age_ms = self.now_ms.saturating_sub(point.time_ms);
-        let counted_age_ms =
-            counted_ms(newest).saturating_sub(counted_ms(point)).saturating_add(since_newest_ms);
+        // Release 0.6.0 counted none of the time of a rare schedule.
+        let least_ms =
+            counted_interval_ms(newest.time_ms.saturating_sub(point.time_ms), self.keep_ms);
+        let until_newest_ms = counted_ms(newest).saturating_sub(counted_ms(point)).max(least_ms);
+        let counted_age_ms = until_newest_ms.saturating_add(since_newest_ms);
         // A writer of an earlier release drops the uncounted time, which makes all restore points before its own look older. A negative
         // age comes from a wrong clock, and says nothing.
         let is_young = (0..=self.keep_ms).contains(&age_ms);

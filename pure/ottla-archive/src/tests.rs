@@ -295,6 +295,18 @@ fn a_steady_schedule_keeps_at_most_one_point_beyond_the_retention_from_its_first
 }
 
 #[test]
+fn a_point_whose_time_release_0_6_has_not_counted_expires_before_the_next_is_written() {
+    let head = |number, days| {
+        let time_ms = days * DAY_MS;
+        PointHead { number, time_ms, uncounted_ms: time_ms, ..PointHead::default() }
+    };
+    let check =
+        expiry::ExpiryCheck { now_ms: 14 * DAY_MS, keep_ms: 7 * DAY_MS, is_shortened: false };
+    assert!(check.is_expired(&head(1, 0), &head(2, 7)));
+    assert!(!check.is_expired(&head(1, 0), &head(2, 1)));
+}
+
+#[test]
 fn the_fields_and_the_pins_that_release_0_6_adds_stay_readable() {
     let head = PointHead { keep_ms: Some(5), uncounted_ms: 6, interval_ms: 7, ..sample().0.head };
     let point = BackupPoint { head, ..sample().0 };

@@ -279,7 +279,8 @@ impl<E: Env> PackCopier<E> {
         if fresh.has_holes
             && !topic.is_compacted
             && self.hole.is_none()
-            && !(self.is_full && source::has_gap(&self.client, place).await? == Some(false))
+            && !(self.is_full
+                && source::hole_causes(&self.client, place).await?.has_gap == Some(false))
         {
             self.hole = Some(format!(
                 "{place} is not compacted, but lacks records at or after offset {}; if they come back, run `ottla backup create --full`",

@@ -47,20 +47,22 @@ pub(crate) async fn find<E: Env>(
         if old.end <= old.start || topics.last() == Some(&topic) {
             continue;
         }
+        let causes = source::hole_causes(client, place).await?;
+        let is_compacted = copy.is_compacted || causes.may_be_compacted;
         let is_deleted = old.end <= new.start;
         let is_equal = old.end == new.end && old.last == new.last;
         let is_truncated = !is_deleted
             && !is_equal
             && (new.end < old.end
-                || of_other_history && copy.is_compacted
-                || is_replaced(client, place, old, copy.is_compacted).await?);
+                || of_other_history && is_compacted
+                || is_replaced(client, place, old, is_compacted).await?);
         if is_truncated {
             doubtful.remove(&place.topic_id);
             topics.push(topic);
-        } else if source::has_gap(client, place).await? == Some(true) {
+        } else if causes.has_gap == Some(true) {
             // A gap at the start of a log has raised its log start offset.
             doubtful.entry(place.topic_id).or_default().insert(place.index, old.start..old.end);
-        } else if copy.has_holes && !copy.is_compacted {
+        } else if copy.has_holes && !is_compacted {
             doubtful
                 .entry(place.topic_id)
                 .or_default()

@@ -289,14 +289,22 @@ pub(crate) async fn has_all_tombstones<E: Env>(
     Ok(answer.first_chunk().is_some_and(|end| i64::from_be_bytes(*end) <= offset))
 }
 
-/// Whether the leader lacks records whose loss nobody has accepted. `None` for Apache Kafka and Ottla before 0.6.0.
-pub(crate) async fn has_gap<E: Env>(
+/// What a leader says about the offsets that its log lacks.
+pub(crate) struct HoleCauses {
+    /// It lacks records whose loss nobody has accepted. `None` for Apache Kafka and Ottla before 0.6.0.
+    pub(crate) has_gap: Option<bool>,
+    /// The cleaner may have removed records, perhaps under an earlier `cleanup.policy`.
+    pub(crate) may_be_compacted: bool,
+}
+
+pub(crate) async fn hole_causes<E: Env>(
     client: &Client<E>,
     place: &SourcePlace,
-) -> Result<Option<bool>> {
+) -> Result<HoleCauses> {
     let question = BackupCall::HasGap { topic_id: place.topic_id, partition: place.index as i32 };
     let answer = call(client, (place.leader, Lane::default()), &question).await?;
-    Ok(answer.and_then(|answer| Some(*answer.first()? != 0)))
+    let flag = |index: usize| Some(*answer.as_ref()?.get(index)? != 0);
+    Ok(HoleCauses { has_gap: flag(0), may_be_compacted: flag(1) == Some(true) })
 }
 
 /// The error for a leader that has records and sends none.

@@ -44,6 +44,11 @@ impl<E: Env> BackupWriter<E> {
         if retire::expire(&self.vault, newest, check, true).await? > 0 {
             return Ok(true);
         }
+        if newest.head.number > 1 {
+            tracing::warn!(
+                "no restore point has expired. If the store is full, enlarge it, or lower the retention with --keep and --shorten"
+            );
+        }
         let mut unused = Vec::new();
         for TopicCopy { chain, resumed_from_ms, .. } in new_copies(session) {
             if self.options.is_full || resumed_from_ms.is_some() {

@@ -10,6 +10,7 @@ use ottla_backup::{
     accept_loss,
 };
 use ottla_client::TopicPartition;
+use ottla_client::admin::Resource;
 use ottla_env::Env;
 use ottla_env::sim::{LossPlan, StoreTrouble};
 use ottla_env::store::Store;
@@ -210,6 +211,25 @@ fn a_compacted_topic_gets_no_record_of_a_snapshot() {
             site.restored("back", 1, PointChoice::Newest).await.numbers("t").await,
             [0, 7, 8]
         );
+    });
+}
+
+#[test]
+fn a_compaction_between_two_points_is_no_loss_although_the_policy_has_changed_back() {
+    run(10, 1, async |site| {
+        site.create("t", 1, &COMPACTED).await;
+        let topic = || Resource::Topic("t".into());
+        site.set(topic(), "cleanup.policy", "delete").await;
+        for number in [7, 7, 7, 7, 7, 8] {
+            site.sim.sleep(Duration::from_secs(1)).await;
+            site.write("t", number..number + 1).await;
+        }
+        site.back_up().await;
+        site.set(topic(), "cleanup.policy", "compact").await;
+        site.until_compacted("t", 2).await;
+        site.set(topic(), "cleanup.policy", "delete").await;
+        let created = create(site, BackupOptions { is_full: true, ..options() }).await.unwrap();
+        assert_eq!(created.fault, None);
     });
 }
 

@@ -69,8 +69,11 @@ pub(super) async fn answer<E: Env>(
         }
         BackupCall::HasGap { topic_id, partition } => {
             let topic = node.partitions.topic_by_id(topic_id);
-            let gaps = topic.and_then(|topic| Some(topic.partition(partition)?.log.gaps()));
-            gaps.into_iter().map(|gaps| u8::from(gaps.iter().any(|gap| !gap.is_accepted))).collect()
+            let facts = topic.and_then(|topic| {
+                let log = &topic.partition(partition)?.log;
+                Some([log.gaps().iter().any(|gap| !gap.is_accepted), log.may_be_compacted()])
+            });
+            facts.into_iter().flatten().map(u8::from).collect()
         }
         BackupCall::FullPoint { url, after } => {
             node.backups.request_full_point(&url, after, node.env.now()).encode()

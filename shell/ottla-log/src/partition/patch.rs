@@ -153,7 +153,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     /// Whether the cleaner may have changed this log or another replica.
-    pub(crate) fn may_be_compacted(&self) -> bool {
+    pub fn may_be_compacted(&self) -> bool {
         let state = self.state.lock();
         state.config.cleanup_policy.compact || state.cleaning.cleaned_end > 0
     }
