@@ -198,11 +198,13 @@ pub(crate) async fn missing_copies<E: Env>(
     let mut originals = RecordWalk::new(&context.source, &route.source, removed.clone());
     let mut expired = 0;
     while let Some(record) = originals.next().await.map_err(Source)? {
-        expired += 1;
         if record.timestamp >= expired_before {
+            let rest = record.offset..source.end;
+            let needed = first_needed(&context.source, &route.source, &rest, removed.end).await;
+            let Some(first) = needed.map_err(Source)? else { break };
             let lack = format!(
                 "the target has removed its copies of offsets {} to {} of {}, which the source still has",
-                record.offset,
+                first,
                 removed.end - 1,
                 route.source
             );
@@ -219,6 +221,7 @@ pub(crate) async fn missing_copies<E: Env>(
                 _ => (Fault, format!("{lack}; {advice}")),
             }));
         }
+        expired += 1;
     }
     let detail = format!(
         "the target has removed {} of {} that are older than its retention",

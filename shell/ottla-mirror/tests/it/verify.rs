@@ -415,3 +415,19 @@ fn replaced_values_that_only_the_next_leader_has_are_not_missing() {
         assert_eq!(faults((source, target)).await, [""; 0]);
     });
 }
+
+#[test]
+fn replaced_values_that_the_target_has_deleted_are_not_missing() {
+    run(31, 1, async |_, source, target| {
+        source.create("table", 1, &[("cleanup.policy", "compact,delete")]).await;
+        source.write("table", 0..10).await;
+        source.write("table", 0..10).await;
+        catch_up((source, target), all_topics()).await;
+        let partition = TopicPartition::new("table", 0);
+        target.admin().delete_records(&partition, 10).await.unwrap();
+        catch_up((source, target), all_topics()).await;
+        target.admin().delete_records(&partition, 12).await.unwrap();
+        let reason = refusal((source, target), all_topics()).await;
+        assert!(reason.contains("removed its copies of offsets 11 to 11"), "{reason}");
+    });
+}
