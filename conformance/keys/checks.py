@@ -235,6 +235,7 @@ def a_write_uses_the_bytes_and_partitions_of_its_key(scene: Scene) -> None:
     assert places() == before
     refusals = [("", {}), ("{", {"content-type": "application/json"}), ("1", {"if-match": "*"})]
     assert [scene.web.ask("PUT", f"/topics/{scene.topic}/keys/a", *refusal)[0] for refusal in refusals] == [422, 400, 400]
+    assert scene.web.ask("DELETE", f"/topics/{scene.topic}/keys/a?partition=0")[0] == 400
     assert scene.answer("a") == 2
 
 
@@ -324,6 +325,23 @@ def a_default_quota_does_not_hold_a_view_back(scene: Scene) -> None:
     scene.run("quota delete --each-client")
 
 
+def a_stream_that_a_quota_holds_back_tells_the_age_of_its_state(scene: Scene) -> None:
+    def next_time() -> int:
+        while not (line := stream.response.readline().decode()).startswith(": "):
+            assert line, "the stream has ended"
+        return int(line[2:])
+
+    scene.create()
+    scene.run("quota set --each-client consumer_byte_rate=10000")
+    with scene.stream().until("ready") as stream:
+        scene.write({"large": "x" * 200_000})
+        stream.until("message")
+        held_at = next_time()
+        assert next_time() == held_at
+        until("the state is recent again", lambda: next_time() > held_at)
+    scene.run("quota delete --each-client")
+
+
 def a_restarted_node_gives_no_old_value(scene: Scene) -> None:
     scene.create()
     for value in range(20):
@@ -386,6 +404,7 @@ ALONE = [
     a_topic_that_does_not_fit_is_refused,
     an_unused_view_gives_way_at_once,
     a_default_quota_does_not_hold_a_view_back,
+    a_stream_that_a_quota_holds_back_tells_the_age_of_its_state,
     a_restarted_node_gives_no_old_value,
     a_missing_leader_is_no_missing_key_and_a_truncation_resets,
 ]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ottla_env::Env;
+use ottla_env::{Env, MonoTime};
 use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
 use ottla_http::started::StartedNode;
@@ -177,10 +177,15 @@ impl StateStream<'_> {
             is_at_end = batch.is_at_end;
             drop((batch, events));
             if bytes > 0 {
-                self.node
-                    .env
-                    .sleep(self.node.gateway.count_fetched(&self.call.caller, bytes))
-                    .await;
+                let throttle = self.node.gateway.count_fetched(&self.call.caller, bytes);
+                if throttle >= THROTTLE_NOTICE_INTERVAL {
+                    // The client must learn that its values age meanwhile, and afterwards that they are recent again.
+                    is_at_end = false;
+                    let since = *lagging_since.get_or_insert(self.node.env.now());
+                    self.wait_throttled(output, throttle, since).await;
+                } else {
+                    self.node.env.sleep(throttle).await;
+                }
             }
             if is_at_end {
                 tokio::select! {
@@ -191,6 +196,24 @@ impl StateStream<'_> {
             } else {
                 tokio::task::yield_now().await;
             }
+        }
+    }
+
+    /// Waits for the end of a quota's `throttle`, and keeps telling the client that its state is that of `current_at`.
+    async fn wait_throttled(
+        &self,
+        output: &StreamOutput,
+        throttle: Duration,
+        current_at: MonoTime,
+    ) {
+        let env = &self.node.env;
+        let end = env.now() + throttle;
+        while env.now() < end {
+            env.sleep_until(end.min(env.now() + THROTTLE_NOTICE_INTERVAL)).await;
+            let mut writer = output.lock().await;
+            writer.set_lag(&self.source.view.topic.name, Some(current_at));
+            writer.push_time();
+            writer.flush().await;
         }
     }
 
@@ -304,3 +327,5 @@ const UNSENT_BYTES_MAX: u32 = 16 << 10;
 const GONE: &str = "event: gone\n";
 /// The text of an event beside key, value and headers, roughly.
 const EVENT_OVERHEAD_BYTES: usize = 128;
+
+const THROTTLE_NOTICE_INTERVAL: Duration = Duration::from_secs(2);

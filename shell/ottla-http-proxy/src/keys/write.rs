@@ -63,6 +63,11 @@ impl RequestedKey {
             let text = format!("a write cannot have a condition; leave out the header {name}");
             return Err(HttpError::new(400, text));
         }
+        let of_reads = ["stale", "partition", "prefix", "key"];
+        if let Some(name) = of_reads.iter().find(|name| call.queries(name).next().is_some()) {
+            let text = format!("a write covers the whole key; leave out the parameter {name}");
+            return Err(HttpError::new(400, text));
+        }
         let topic = topics::of_path(call)?;
         let mut query = KeyQuery::of(call, &topic)?;
         let name = query.add_key(call.parameter("key").to_owned())?;
