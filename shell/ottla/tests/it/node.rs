@@ -44,12 +44,12 @@ impl Drop for Folder {
     }
 }
 
-/// Returns a command for the binary, without environment variables. `env` resets the signal handlers, because `nohup` and
+/// Returns a command for the binary, without the caller's environment variables, and without the default HTTP port. `env` resets the signal handlers, because `nohup` and
 /// background shells start the tests with some signals ignored.
 pub(crate) fn ottla(folder: &Folder) -> Command {
     let mut command = Command::new("/usr/bin/env");
     command.args(["--default-signal=HUP,INT,QUIT", env!("CARGO_BIN_EXE_ottla")]);
-    command.env_clear().current_dir(folder.path());
+    command.env_clear().env("OTTLA_HTTP_LISTEN", "off").current_dir(folder.path());
     command
 }
 
