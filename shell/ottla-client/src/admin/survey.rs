@@ -189,6 +189,12 @@ impl GroupOverview {
         UnreadRecords::total(self.partitions.iter().map(PartitionLag::unread))
     }
 
+    /// Whether the group has members and no committed offset. Consumers that only follow a topic or keep their offsets elsewhere
+    /// run like this, so it is no sign of trouble.
+    pub fn runs_without_commits(&self) -> bool {
+        !self.members.is_empty() && self.partitions.iter().all(|row| row.committed.is_none())
+    }
+
     /// The sum of [`PartitionLag::uncommitted`]: records that [`GroupOverview::lag`] leaves out.
     pub fn uncommitted(&self) -> i64 {
         self.partitions.iter().filter_map(PartitionLag::uncommitted).fold(0, i64::saturating_add)
