@@ -4,8 +4,9 @@
 //! the two ways would alternate. It ends when the load has fallen to a rate that the disk is known to bear twice.
 //!
 //! A stall of the disk begins a scarcity too, and shows a rate that is far too low. The load would then wait for large steps for
-//! ever. Only a new attempt tells a stall from a limit. So two writes are tried again after a second, and far later after each
-//! relapse. A load that the cheapest cloud volume bears twice gets more attempts.
+//! ever. Only a new attempt tells a stall from a limit, and an attempt that fails makes appends slow for a second. So two writes are
+//! tried again after a minute, and each hour after a relapse. Two kinds of load are tried sooner: one that the cheapest cloud volume
+//! bears twice, and one that nearly fills that volume, and so has little latency to lose.
 
 use std::time::Duration;
 
@@ -69,7 +70,7 @@ impl BandwidthWatch {
             self.slow_time += time;
         }
         // A disk that has proven to be quick has more likely stalled than lost its rate.
-        let is_proven_quick = 2 * self.bearable_rate > SLOW_RATE_MAX;
+        let is_proven_quick = self.bearable_rate > HEAVY_RATE;
         let slow_time_min = if is_proven_quick { INTERVAL } else { SLOW_TIME_MIN };
         if self.slow_writes < SLOW_WRITES_MIN || self.slow_time < slow_time_min {
             return;
@@ -77,15 +78,14 @@ impl BandwidthWatch {
         if self.relieved_at.is_some_and(|relieved| now.since(relieved) < RELAPSE_TIME) {
             self.bearable_rate /= 2;
             self.relapses += 1;
-        } else if self.relieved_at.is_some() {
+        } else {
             self.relapses = 0;
         }
         // If the log had the disk for itself, half of its rate is left once the segments are written too.
         self.bearable_rate = self.bearable_rate.max(rate(self.slow_bytes, self.slow_time) * 2 / 5);
         self.is_scarce = true;
         self.calm_intervals = 0;
-        let pause = RETRY_PAUSE.saturating_mul(RETRY_PAUSE_FACTOR.saturating_pow(self.relapses));
-        self.retry_at = now + pause.min(RETRY_PAUSE_MAX);
+        self.retry_at = now + if self.relapses == 0 { FIRST_RETRY_PAUSE } else { RETRY_PAUSE };
         tracing::debug!(
             self.relapses,
             "the disk's bandwidth is scarce, so more appends are written once"
@@ -100,10 +100,6 @@ impl BandwidthWatch {
             self.is_scarce = lsn / period_bytes % 2 == 1;
             return;
         }
-        if self.is_scarce && now >= self.retry_at {
-            self.is_scarce = false;
-            self.relieved_at = Some(now);
-        }
         let (began, start_lsn) = *self.interval_start.get_or_insert((now, lsn));
         let time = now.since(began);
         if time < INTERVAL {
@@ -115,6 +111,9 @@ impl BandwidthWatch {
         if !self.is_scarce {
             // With the margin, a steady load returns to two writes after a mere stall of the disk.
             self.bearable_rate = self.bearable_rate.max(logged_rate + logged_rate / 16);
+        } else if now >= self.retry_at || self.relapses == 0 && load > HEAVY_RATE {
+            self.is_scarce = false;
+            self.relieved_at = Some(now);
         } else if load > self.bearable_rate.max(CHEAP_VOLUME_RATE / 2) {
             self.calm_intervals = 0;
         } else {
@@ -144,16 +143,16 @@ const LARGE_WRITE_BYTES: u64 = 256 << 10;
 const SLOW_LATENCIES: u32 = 2;
 /// On a quicker disk, the sync of a segment costs more than a second write of 48 KiB.
 const SLOW_RATE_MAX: u64 = 200_000_000;
+/// Only a quick disk writes this load twice.
+const HEAVY_RATE: u64 = SLOW_RATE_MAX / 2;
 const SLOW_WRITES_MIN: u32 = 4;
 /// This is longer than the burst of a flush on a disk that just bears its load.
 const SLOW_TIME_MIN: Duration = Duration::from_millis(120);
 /// Rates are measured over this time, which is much longer than the bursts of the flusher.
 const INTERVAL: Duration = Duration::from_secs(2);
 const CALM_INTERVALS: u32 = 2;
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Each attempt that fails makes appends slow for about a second.
-const RETRY_PAUSE_FACTOR: u32 = 64;
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3600);
+const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_secs(3600);
 /// A scarcity that returns within this time shows that the bearable rate was too high.
 const RELAPSE_TIME: Duration = Duration::from_secs(30);
 

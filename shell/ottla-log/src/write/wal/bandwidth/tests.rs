@@ -31,29 +31,37 @@ fn changes(phases: &[(u64, u64, u64)]) -> Vec<u64> {
 #[test]
 fn no_steady_load_makes_the_ways_alternate() {
     for load in (5..200).step_by(5) {
-        let attempts: &[u64] = if load > 65 { &[0, 1, 1, 65, 65] } else { &[] };
-        assert_eq!(changes(&[(900, load, 130)]), attempts, "{load} MB/s");
+        let one_attempt: &[u64] = match load {
+            ..=65 => &[],
+            66..=100 => &[0, 62, 62],
+            _ => &[0, 2, 2],
+        };
+        assert_eq!(changes(&[(3000, load, 130)]), one_attempt, "{load} MB/s");
     }
 }
 
 #[test]
-fn two_writes_return_after_a_peak_and_the_next_peak_needs_no_attempt() {
-    let peaks = [(10, 10, 130), (10, 90, 130), (60, 10, 130), (10, 90, 130), (60, 10, 130)];
-    assert_eq!(changes(&peaks), [10, 11, 11, 24, 80, 94]);
+fn two_writes_return_after_a_peak_and_after_a_stall() {
+    assert_eq!(changes(&[(10, 40, 130), (10, 90, 130), (60, 40, 130)]), [10, 24]);
+    assert_eq!(changes(&[(10, 40, 130), (1, 40, 30), (60, 40, 130)]), [10, 14]);
 }
 
 #[test]
-fn two_writes_return_for_any_load_after_a_stall() {
-    assert_eq!(changes(&[(10, 40, 130), (1, 40, 30), (60, 40, 130)]), [10, 11]);
-    assert_eq!(changes(&[(1, 30, 30), (60, 30, 130)]), [0, 1]);
-    assert_eq!(changes(&[(1, 150, 30), (60, 150, 1000)]), [0, 1]);
+fn a_disk_that_stays_slower_is_tried_once() {
+    assert_eq!(changes(&[(10, 90, 250), (300, 90, 130)]), [10, 14, 14]);
+    assert_eq!(changes(&[(10, 110, 250), (300, 110, 130)]), [12, 14, 16]);
 }
 
 #[test]
-fn a_disk_that_stays_slower_is_tried_ever_more_rarely() {
-    assert_eq!(changes(&[(10, 90, 250), (300, 90, 130)]), [10, 11, 11, 75, 75]);
-    assert_eq!(changes(&[(10, 110, 250), (300, 110, 130)]), [12, 13, 15, 79, 79]);
-    assert_eq!(changes(&[(1000, 25, 30)]), [0, 1, 1, 16, 16, 80, 80, 336, 336]);
+fn two_writes_return_for_any_load_that_began_with_a_stall() {
+    assert_eq!(changes(&[(1, 30, 30), (90, 30, 130)]), [0, 4]);
+    assert_eq!(changes(&[(1, 80, 30), (90, 80, 1000)]), [0, 62]);
+    assert_eq!(changes(&[(1, 150, 30), (90, 150, 1000)]), [0, 4]);
+}
+
+#[test]
+fn two_writes_are_tried_ever_more_rarely_on_a_slow_disk() {
+    assert_eq!(changes(&[(1000, 25, 30)]), [0, 4, 4, 20, 20, 84, 84, 340, 340]);
 }
 
 #[test]
