@@ -293,8 +293,8 @@ pub(crate) async fn has_all_tombstones<E: Env>(
 pub(crate) struct HoleCauses {
     /// It lacks records whose loss nobody has accepted. `None` for Apache Kafka and Ottla before 0.6.0.
     pub(crate) has_gap: Option<bool>,
-    /// The cleaner may have removed records, perhaps under an earlier `cleanup.policy`.
-    pub(crate) may_be_compacted: bool,
+    /// The cleaner may have removed records below this offset, perhaps under an earlier `cleanup.policy`.
+    pub(crate) cleaned_end: i64,
 }
 
 pub(crate) async fn hole_causes<E: Env>(
@@ -303,8 +303,12 @@ pub(crate) async fn hole_causes<E: Env>(
 ) -> Result<HoleCauses> {
     let question = BackupCall::HasGap { topic_id: place.topic_id, partition: place.index as i32 };
     let answer = call(client, (place.leader, Lane::default()), &question).await?;
-    let flag = |index: usize| Some(*answer.as_ref()?.get(index)? != 0);
-    Ok(HoleCauses { has_gap: flag(0), may_be_compacted: flag(1) == Some(true) })
+    let parts = answer.as_ref().and_then(|answer| answer.split_first());
+    let cleaned_end = parts.and_then(|(_, rest)| rest.first_chunk().copied());
+    Ok(HoleCauses {
+        has_gap: parts.map(|(has_gap, _)| *has_gap != 0),
+        cleaned_end: cleaned_end.map_or(0, i64::from_be_bytes),
+    })
 }
 
 /// The error for a leader that has records and sends none.

@@ -43,8 +43,8 @@ pub enum BackupCall {
     /// Asks for the offset (int64) from which on the broker's replica of a compacted partition has all tombstones and transaction
     /// markers. The response is empty if the broker has no such replica.
     PurgedEnd { topic_id: Uuid, partition: i32 },
-    /// Asks whether (int8) the broker's replica lacks records whose loss nobody has accepted. Since 0.7.0 a second int8 says
-    /// whether the cleaner may have changed it. The response is empty without a replica.
+    /// Asks whether (int8) the broker's replica lacks records whose loss nobody has accepted. Since 0.7.0 an int64 follows:
+    /// the offset up to which the cleaner has compacted it. The response is empty without a replica.
     HasGap { topic_id: Uuid, partition: i32 },
 }
 

@@ -234,6 +234,36 @@ fn a_compaction_between_two_points_is_no_loss_although_the_policy_has_changed_ba
 }
 
 #[test]
+fn an_earlier_compaction_hides_no_later_loss() {
+    run(11, 1, async |site| {
+        site.create("t", 1, &COMPACTED).await;
+        for number in [7, 7, 7, 7, 7, 8] {
+            site.sim.sleep(Duration::from_secs(1)).await;
+            site.write("t", number..number + 1).await;
+        }
+        site.until_compacted("t", 2).await;
+        site.set(Resource::Topic("t".into()), "cleanup.policy", "delete").await;
+        for number in 10..20 {
+            site.sim.sleep(Duration::from_secs(2)).await;
+            site.write("t", number..number + 1).await;
+        }
+        create(site, BackupOptions { is_full: true, ..options() }).await.unwrap();
+        site.sim.sleep(Duration::from_secs(120)).await;
+        site.sim.kill("s0");
+        let segment = std::path::Path::new("/data/t-0/00000000000000000010.log");
+        let disk = site.sim.disk("s0").after(&LossPlan::kill());
+        ottla_env::Disk::remove_file(&disk, segment).unwrap();
+        site.sim.node_on("back0", disk);
+        let back = site.sibling("back", 1);
+        back.start().await;
+        let lost = back.admin().accept_loss(1, &TopicPartition::new("t", 0)).await.unwrap();
+        assert_eq!(lost.len(), 1);
+        let created = create(&back, BackupOptions { is_full: true, ..options() }).await.unwrap();
+        assert!(created.fault.unwrap().contains("point 1 is the last that has them"));
+    });
+}
+
+#[test]
 fn compaction_does_not_hide_a_loss() {
     run(8, 1, async |site| {
         site.create("t", 1, &COMPACTED).await;

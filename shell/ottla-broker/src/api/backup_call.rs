@@ -71,9 +71,10 @@ pub(super) async fn answer<E: Env>(
             let topic = node.partitions.topic_by_id(topic_id);
             let facts = topic.and_then(|topic| {
                 let log = &topic.partition(partition)?.log;
-                Some([log.gaps().iter().any(|gap| !gap.is_accepted), log.may_be_compacted()])
+                let has_gap = log.gaps().iter().any(|gap| !gap.is_accepted);
+                Some([u8::from(has_gap)].into_iter().chain(log.cleaned_end().to_be_bytes()))
             });
-            facts.into_iter().flatten().map(u8::from).collect()
+            facts.into_iter().flatten().collect()
         }
         BackupCall::FullPoint { url, after } => {
             node.backups.request_full_point(&url, after, node.env.now()).encode()

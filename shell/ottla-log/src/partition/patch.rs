@@ -152,8 +152,13 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
+    /// The offset up to which the cleaner has compacted this replica, or 0.
+    pub fn cleaned_end(&self) -> i64 {
+        self.state.lock().cleaning.cleaned_end
+    }
+
     /// Whether the cleaner may have changed this log or another replica.
-    pub fn may_be_compacted(&self) -> bool {
+    pub(crate) fn may_be_compacted(&self) -> bool {
         let state = self.state.lock();
         state.config.cleanup_policy.compact || state.cleaning.cleaned_end > 0
     }
