@@ -22,6 +22,7 @@ use crate::error::MirrorError::{Source, Target};
 use crate::error::MirrorResult;
 use crate::offset_map::OffsetMap;
 use crate::other_writers::{WriterCheck, copy_again};
+use crate::progress::Obstacle;
 use crate::report::MirrorVerdict::{self, Differs, Fault};
 use crate::report::{MirrorLine, counted};
 use crate::restored::is_compacted;
@@ -199,8 +200,14 @@ pub(crate) async fn missing_copies<E: Env>(
     let mut expired = 0;
     while let Some(record) = originals.next().await.map_err(Source)? {
         if record.timestamp >= expired_before {
+            // The proof may read the whole log, so a running mirror does not repeat it while the fault lasts.
+            let is_proven = !context.options.until_caught_up
+                && context.progress.lock().has_obstacle(&Obstacle::Removed(route.source.clone()));
             let rest = record.offset..source.end;
-            let needed = first_needed(&context.source, &route.source, &rest, removed.end).await;
+            let needed = match is_proven {
+                true => Ok(Some(record.offset)),
+                false => first_needed(&context.source, &route.source, &rest, removed.end).await,
+            };
             let Some(first) = needed.map_err(Source)? else { break };
             let lack = format!(
                 "the target has removed its copies of offsets {} to {} of {}, which the source still has",

@@ -311,6 +311,10 @@ impl ProgressState {
         self.obstacles.retain(|obstacle, _| keeps(obstacle));
     }
 
+    pub(crate) fn has_obstacle(&self, obstacle: &Obstacle) -> bool {
+        self.obstacles.contains_key(obstacle)
+    }
+
     pub(crate) fn is_blocked(&self, source: &TopicPartition) -> bool {
         let kinds = [Obstacle::Reading, Obstacle::Writing];
         kinds.iter().any(|kind| self.obstacles.contains_key(&kind(source.clone())))
