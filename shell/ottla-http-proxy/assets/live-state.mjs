@@ -109,8 +109,8 @@ export class LiveState {
     for (let chunk = await reader.read(); !chunk.done && !signal.aborted; chunk = await reader.read()) {
       this.#expectData()
       rest += chunk.value
-      if (!chunk.value.includes('\n')) continue
-      const events = rest.split('\n\n')
+      // A large event may take long to arrive, so its pieces are judged too. Only a line break can end it.
+      const events = chunk.value.includes('\n') ? rest.split('\n\n') : [rest]
       rest = events.pop() ?? ''
       for (const event of events) delay.take(event)
       const hasChanged = events.map(event => this.#take(event)).includes(true)

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use hyper::Method;
+use hyper::header::{CACHE_CONTROL, HeaderValue};
 use ottla_http::answer::{self, HttpResponse};
 use ottla_http::error::HttpError;
 use ottla_http::route::{HttpRoute, RouteRight, with};
@@ -79,10 +80,11 @@ pub(crate) fn routes() -> Vec<HttpRoute> {
         RouteRight::Open,
         "A JavaScript module that keeps the current values of compacted topics",
         |_| {
-            std::future::ready(Ok(answer::whole(
-                JAVASCRIPT,
-                include_str!("../assets/live-state.mjs"),
-            )))
+            let mut response = answer::whole(JAVASCRIPT, include_str!("../assets/live-state.mjs"));
+            // A tab that gets no connection needs the module from the cache, or it cannot tell its user why it waits.
+            let caching = HeaderValue::from_static("max-age=60, stale-while-revalidate=604800");
+            response.headers_mut().insert(CACHE_CONTROL, caching);
+            std::future::ready(Ok(response))
         },
     );
     routes.map(as_stream).into_iter().chain([module.answers(200, JAVASCRIPT)]).collect()
