@@ -107,7 +107,9 @@ async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
     for group in &survey.groups {
         let listed = &group.listing;
         let lag = group.lag();
-        if let records @ 1.. = group.uncommitted() {
+        if let records @ 1.. = group.uncommitted()
+            && !group.runs_without_commits()
+        {
             output::eprint_line(&format!(
                 "warning: the lag of {} leaves out {records} records in partitions without a committed offset",
                 output::escape_control(&listed.group)
@@ -265,7 +267,7 @@ fn described_text(kind: &str, described: &GroupDescription, group: &GroupOvervie
     }
     if let records @ 1.. = group.uncommitted() {
         text += &format!(
-            "records in partitions without a committed offset: {records}; a consumer is stuck at the first, or has begun after the last\n"
+            "records in partitions without a committed offset: {records}; a consumer is stuck at the first, has begun after the last, or never commits\n"
         );
     }
     text += &removed_text(group);
