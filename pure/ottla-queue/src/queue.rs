@@ -62,6 +62,8 @@ pub struct SharedQueue {
     given_up: u64,
     /// The unfinished records that retention or DeleteRecords has removed since the group's start offset was set.
     removed_unread: u64,
+    /// The end of the last lock that a worker has renewed with the reason of a failure.
+    failed_held_until_ms: i64,
     totals: QueueTotals,
     notices: PendingNotices,
 }
@@ -103,7 +105,8 @@ impl SharedQueue {
         let begun = sums.held + sums.persisting + sums.backing_off;
         let waiting = sums.delayed + sums.blocked + sums.archiving;
         let ready = (upper - finished - begun - waiting).max(0);
-        QueueWork { finished, ready, begun, blocked: sums.blocked }
+        let holds_failed = self.now.monotonic_ms < self.failed_held_until_ms;
+        QueueWork { finished, ready, begun, blocked: sums.blocked, holds_failed }
     }
 
     /// The count of removed records that is stored with each write.

@@ -32,6 +32,8 @@ pub struct QueueWork {
     pub begun: i64,
     /// The records that wait for an earlier one of their key. They are no work by themselves, because that one may be delayed.
     pub blocked: i64,
+    /// A worker has said that it holds a record which has failed, and waits for another attempt.
+    pub holds_failed: bool,
 }
 
 impl StallClock {

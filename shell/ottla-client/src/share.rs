@@ -256,6 +256,14 @@ impl<E: Env> ShareConsumer<E> {
         self.queue(record, ShareAck::Renew);
     }
 
+    /// Like [`Self::renew`], for a record that has failed and waits for another attempt. Ottla then counts it as a waiting job when
+    /// it looks for queues that stand still.
+    pub fn renew_with_reason(&mut self, record: &mut LockedRecord, reason: &str) {
+        self.serial += 1;
+        record.origin.lock = self.serial;
+        self.queue_ack(record, QueuedAck::of(record, ShareAck::Renew).with_reason(reason));
+    }
+
     /// Sends all acknowledgements and waits for the leaders. Returns one outcome for each acknowledgement since the last commit.
     /// That includes the acknowledgements that polls have sent, of which the last 100,000 outcomes are kept.
     ///

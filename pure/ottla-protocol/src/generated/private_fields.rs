@@ -861,7 +861,7 @@ impl FieldContent for LeaseField {
     }
 }
 
-/// Why the worker rejects or releases these records. It becomes a header of their dead letters.
+/// Why these records have failed. It becomes a header of their dead letters. With a renewal, it says that they wait.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FailureReason {
     pub reason: String,

@@ -126,6 +126,9 @@ impl SharedQueue {
         let state = match kind {
             RENEW => {
                 self.totals.renewed += records;
+                if reason.is_some() {
+                    self.failed_held_until_ms = self.now.monotonic_ms + self.rules.lock_ms;
+                }
                 if !planted(Plant::ShareRenewIgnored) {
                     self.lock(offsets, count, holder);
                 }

@@ -46,6 +46,7 @@ impl SharedQueue {
             dead: BTreeMap::new(),
             given_up: 0,
             removed_unread: 0,
+            failed_held_until_ms: i64::MIN,
             totals: QueueTotals::default(),
             notices: PendingNotices::default(),
         };

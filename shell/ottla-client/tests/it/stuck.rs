@@ -196,6 +196,28 @@ fn health_names_a_queue_whose_worker_is_restarted_during_each_job() {
 }
 
 #[test]
+fn a_held_job_counts_as_waiting_only_while_its_worker_says_that_it_has_failed() {
+    World::run(12, 1, async |world| {
+        world.create_topic("t", 1).await;
+        let admin = Admin::new(world.client());
+        admin.start_share_group(&GROUP, &"t".into(), 1).await.unwrap();
+        write(world, 0, 1).await;
+        let mut worker = worker(world);
+        let mut held = worker.poll_up_to(1, MINUTE).await.unwrap().remove(0);
+        for has_failed in [false, true, false] {
+            for _ in 0..9 {
+                match has_failed {
+                    true => worker.renew_with_reason(&mut held, "503"),
+                    false => worker.renew(&mut held),
+                }
+                assert_eq!(worker.poll_up_to(1, Duration::from_secs(10)).await.unwrap().len(), 0);
+            }
+            assert_eq!(stalled(&admin).await.len(), usize::from(has_failed));
+        }
+    });
+}
+
+#[test]
 fn jobs_that_wait_for_their_key_stand_still_too() {
     World::run(11, 1, async |world| {
         world.create_topic("t", 1).await;

@@ -69,7 +69,7 @@ impl<E: Env> QueueDriver<E> {
             if clock.has_moved_lately(now_ms) {
                 moving.insert(group.clone());
             }
-            let has_waiting_jobs = work.ready + work.blocked > 0;
+            let has_waiting_jobs = work.ready + work.blocked > 0 || work.holds_failed;
             if has_waiting_jobs {
                 waiting.insert((group.clone(), queue.key.topic_id));
             }

@@ -352,8 +352,13 @@ impl<J: JobKind> Worker<'_, J> {
     }
 
     fn renew(&mut self) {
-        let running = self.running.values_mut().map(|(record, _)| record);
-        running.chain(self.dispatcher.records_mut()).for_each(|record| self.consumer.renew(record));
+        let running = self.running.values_mut().map(|(record, _)| (record, None));
+        for (record, cause) in running.chain(self.dispatcher.records_mut()) {
+            match cause {
+                Some(cause) => self.consumer.renew_with_reason(record, cause),
+                None => self.consumer.renew(record),
+            }
+        }
         self.plan_renewal();
     }
 

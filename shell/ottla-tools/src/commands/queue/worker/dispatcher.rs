@@ -28,6 +28,8 @@ pub(super) struct Dispatcher<R> {
     suspects: VecDeque<Suspect<R>>,
     /// The postponed records, each with the time of its retry.
     postponed: Vec<(MonoTime, Suspect<R>)>,
+    /// How often each record has been postponed, and the newest success at the last time.
+    postponements: BTreeMap<RecordPlace, (usize, Option<usize>)>,
     /// The running retries of postponed records by their numbers, each with the time of its start.
     retries: BTreeMap<usize, MonoTime>,
     /// No postponed record is retried before this time.
@@ -59,8 +61,7 @@ pub(super) struct Suspect<R> {
 /// If it fails in the same way again, and nothing else has failed, it is blamed at once. Otherwise the retries of a few bad records
 /// would look like an outage. But one comparison may have been chance. So the first few times, another record must have passed
 /// in between, or an outage on a quiet topic would use up all its deliveries. A record on which the service itself fails or hangs
-/// needs no such evidence, so that it cannot hold up the end of a backlog. A postponed record always needs it, so that an outage
-/// begins once nothing else passes.
+/// needs no such evidence, so that it cannot hold up the end of a backlog.
 #[derive(Default)]
 struct BadRecord {
     cause: String,
@@ -73,8 +74,7 @@ impl BadRecord {
     fn take_blame(&mut self, failure: &ServiceFailure, newest_success: Option<usize>) -> bool {
         let is_certain = self.times_blamed >= SEVERAL
             || matches!(failure.kind, ServiceFailureKind::Internal | ServiceFailureKind::NoAnswer);
-        let has_evidence =
-            self.blamed_after != newest_success || is_certain && !failure.is_transient();
+        let has_evidence = self.blamed_after != newest_success || is_certain;
         let is_blamed = has_evidence && self.cause == failure.cause;
         if is_blamed {
             self.times_blamed += 1;
@@ -94,6 +94,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             waiting: VecDeque::new(),
             suspects: VecDeque::new(),
             postponed: Vec::new(),
+            postponements: BTreeMap::new(),
             retries: BTreeMap::new(),
             retries_resume_at: MonoTime::default(),
             failed_in_a_row: BTreeSet::new(),
@@ -114,10 +115,12 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         self.failed().map(|suspect| &suspect.record).chain(&self.waiting)
     }
 
-    pub(super) fn records_mut(&mut self) -> impl Iterator<Item = &mut R> {
+    /// Like [`Self::records`], each with the cause of its failure, if it has failed.
+    pub(super) fn records_mut(&mut self) -> impl Iterator<Item = (&mut R, Option<&str>)> {
         let postponed = self.postponed.iter_mut().map(|(_, suspect)| suspect);
         let failed = self.suspects.iter_mut().chain(postponed);
-        failed.map(|suspect| &mut suspect.record).chain(&mut self.waiting)
+        let failed = failed.map(|one| (&mut one.record, Some(one.failure.cause.as_str())));
+        failed.chain(self.waiting.iter_mut().map(|record| (record, None)))
     }
 
     /// The number of postponed records, and the cause of the last one. `None` if there is none.
@@ -158,8 +161,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         }
         let number = self.next_number;
         let ready = self.ready().next();
-        let is_due = |(retry_at, _): &(MonoTime, _)| now >= self.retries_resume_at.max(*retry_at);
-        let due = self.postponed.iter().position(is_due);
+        let due = self.next_postponed(now);
         let record = match &self.outage {
             None if let Some(index) = due => {
                 self.retries.insert(number, now);
@@ -200,6 +202,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         if self.known_bad.contains_key(&place(record)) || self.known_bad.len() > KNOWN_BAD_MAX {
             self.known_bad.clear();
         }
+        self.postponements.remove(&place(record));
         self.failed_in_a_row.clear();
         let first_failure = self.first_failure.take().filter(|(first, _)| *first != place(record));
         let compared = self.take_suspects(|one| probe.is_some() || one.next_number <= number);
@@ -214,7 +217,10 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         if probe.is_none() && compared.len() < SEVERAL {
             return self.postpone_transient(compared);
         }
-        self.resume(compared);
+        // Another record that passes says nothing about those that the service has asked to get later.
+        let is_service_back = probe == Some(ProbeKind::FirstOfRound);
+        let retried = if is_service_back { compared } else { self.postpone_transient(compared) };
+        self.resume(retried);
         Vec::new()
     }
 
@@ -242,13 +248,19 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         }
         let probe = self.end_job(number);
         let place = place(&record);
-        let is_blamed = self.outage.is_none()
-            && self.suspects.is_empty()
-            && failure.kind != Unreachable
-            && self
-                .known_bad
-                .get_mut(&place)
-                .is_some_and(|bad| bad.take_blame(&failure, self.newest_successes[1]));
+        let newest_success = self.newest_successes[1];
+        let is_blamed = match failure.kind {
+            _ if self.outage.is_some() => false,
+            Unreachable => false,
+            // If nothing has passed since, the record becomes a suspect, and an outage may begin.
+            _ if failure.is_transient() => {
+                self.postponements.get(&place).is_some_and(|(_, after)| *after != newest_success)
+            }
+            _ => {
+                let bad = self.known_bad.get_mut(&place).filter(|_| self.suspects.is_empty());
+                bad.is_some_and(|bad| bad.take_blame(&failure, newest_success))
+            }
+        };
         self.first_failure.get_or_insert_with(|| (place, failure.cause.clone()));
         if !is_blamed && self.failed_in_a_row.len() < FAILED_IN_A_ROW_MAX {
             self.failed_in_a_row.insert(place);
@@ -319,12 +331,26 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
 
     /// Postpones those of the records whose failure is transient, and returns the others.
     fn postpone_transient(&mut self, mut blamed: Vec<Suspect<R>>) -> Vec<Suspect<R>> {
+        if self.postponements.len() > KNOWN_BAD_MAX {
+            self.postponements.clear();
+        }
         for suspect in blamed.extract_if(.., |one| one.failure.is_transient()) {
-            let known = self.known_bad.get(&place(&suspect.record));
-            let retry_at = suspect.failed_at + backoff(known.map_or(0, |bad| bad.times_blamed));
+            let (times, after) = self.postponements.entry(place(&suspect.record)).or_default();
+            let retry_at = suspect.failed_at + backoff(*times);
+            *times += 1;
+            *after = self.newest_successes[1];
             self.postponed.push((retry_at, suspect));
         }
         blamed
+    }
+
+    /// The index of the postponed record to retry now. One that was refused least often is the most likely to pass.
+    fn next_postponed(&self, now: MonoTime) -> Option<usize> {
+        let is_due = |index: &usize| now >= self.retries_resume_at.max(self.postponed[*index].0);
+        (0..self.postponed.len()).filter(is_due).min_by_key(|index| {
+            let place = place(&self.postponed[*index].1.record);
+            (self.postponements.get(&place).map(|(times, _)| *times), place)
+        })
     }
 
     /// The suspects, and the postponed records.
@@ -366,7 +392,9 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
     }
 
     fn remember(&mut self, suspects: &[Suspect<R>]) {
-        for Suspect { record, failure, .. } in suspects {
+        for Suspect { record, failure, .. } in
+            suspects.iter().filter(|one| !one.failure.is_transient())
+        {
             self.known_bad.entry(place(record)).or_default().cause.clone_from(&failure.cause);
         }
     }

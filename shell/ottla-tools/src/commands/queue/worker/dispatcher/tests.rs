@@ -202,35 +202,54 @@ fn an_outage_looks_for_another_key_behind_many_records_of_the_suspect() {
     assert_eq!(dispatcher.wanted(now, 1), 1);
 }
 
-#[test]
-fn slow_refusals_leave_most_of_the_time_to_other_keys() {
+/// Sends five records a second for five minutes, after a `backlog` of records that wait from the start. The service gets the offset
+/// and the number of earlier attempts, and returns the milliseconds that it needs to answer 503. Returns the longest wait in
+/// milliseconds of a record that it never refuses.
+fn longest_wait_ms(backlog: i64, refusal_ms: impl Fn(i64, usize) -> Option<i64>) -> i64 {
     let at = |ms: i64| MonoTime::default() + Duration::from_millis(ms.unsigned_abs());
+    let produced_ms = |offset: i64| (offset - backlog).max(0) * 200;
     let mut dispatcher = Dispatcher::new();
+    let mut attempts = BTreeMap::<i64, usize>::new();
     let mut now_ms = 0;
     let mut next_offset = 0;
-    let mut longest_wait_ms = 0;
-    // Five records arrive in a second. The service needs a second to refuse every tenth.
-    while now_ms < 600_000 {
-        if dispatcher.wanted(at(now_ms), 1) > 0 && next_offset * 200 <= now_ms {
+    let mut longest_ms = 0;
+    while now_ms < 300_000 {
+        if dispatcher.wanted(at(now_ms), 1) > 0 && produced_ms(next_offset) <= now_ms {
             dispatcher.add(vec![record(next_offset, next_offset)]);
             next_offset += 1;
         }
-        match dispatcher.start_next(at(now_ms)) {
-            Some((number, record)) if record.offset % 10 == 5 => {
-                now_ms += 1000;
+        if let Some((number, record)) = dispatcher.start_next(at(now_ms)) {
+            let earlier = attempts.entry(record.offset).or_default();
+            if let Some(time_ms) = refusal_ms(record.offset, *earlier) {
+                now_ms += time_ms;
                 let failure =
                     ServiceFailure { kind: Unavailable, cause: String::new(), retry_after: None };
                 assert!(
                     dispatcher.note_failure(at(now_ms), (number, record), failure, 0).is_none()
                 );
-            }
-            Some((number, record)) => {
-                longest_wait_ms = longest_wait_ms.max(now_ms - record.offset * 200);
+            } else {
+                let wait_ms = if *earlier == 0 { now_ms - produced_ms(record.offset) } else { 0 };
+                longest_ms = longest_ms.max(wait_ms);
                 assert!(dispatcher.note_success(number, &record).is_empty());
             }
-            None => {}
+            *earlier += 1;
         }
         now_ms += 5;
     }
-    assert!(next_offset > 2900 && longest_wait_ms < 5000, "{next_offset}, {longest_wait_ms} ms");
+    longest_ms.max(now_ms - produced_ms(next_offset))
+}
+
+#[test]
+fn slow_refusals_leave_most_of_the_time_to_other_keys() {
+    let steady_ms = longest_wait_ms(0, |offset, _| (offset % 10 == 5).then_some(1000));
+    let backlog_ms = longest_wait_ms(20, |offset, _| (offset < 20).then_some(1000));
+    assert!(steady_ms < 5000 && backlog_ms < 30_000, "{steady_ms}, {backlog_ms}");
+}
+
+#[test]
+fn a_postponed_record_that_passes_changes_nothing_for_the_others() {
+    let wait_ms = longest_wait_ms(0, |offset, earlier| {
+        (offset % 10 < 3 || offset % 100 == 55 && earlier == 0).then_some(1)
+    });
+    assert!(wait_ms < 1000, "{wait_ms}");
 }
