@@ -37,7 +37,6 @@ pub(crate) async fn find<E: Env>(
 ) -> BackupResult<Option<RecordLoss>> {
     let mut topics = Vec::new();
     let mut doubtful = BTreeMap::<Uuid, PartitionOffsets>::new();
-    let mut cleaned_ends = BTreeMap::new();
     for place in places {
         let copy = &copier.topics[&place.topic_id];
         let chain = earlier.topic_by_id(place.topic_id);
@@ -49,7 +48,8 @@ pub(crate) async fn find<E: Env>(
             continue;
         }
         let causes = source::hole_causes(client, place).await?;
-        let is_compacted = copy.is_compacted || causes.cleaned_end >= old.end;
+        let cleaned_end = causes.cleaned_within(client.env().wall_ms() - earlier.head.time_ms);
+        let is_compacted = copy.is_compacted || cleaned_end >= old.end;
         let is_deleted = old.end <= new.start;
         let is_equal = old.end == new.end && old.last == new.last;
         let is_truncated = !is_deleted
@@ -63,37 +63,25 @@ pub(crate) async fn find<E: Env>(
         } else if causes.has_gap == Some(true) {
             // A gap at the start of a log has raised its log start offset.
             doubtful.entry(place.topic_id).or_default().insert(place.index, old.start..old.end);
-        } else if copy.has_holes && !copy.is_compacted {
-            cleaned_ends.insert((place.topic_id, place.index), causes.cleaned_end);
+        } else if copy.has_holes && !is_compacted {
             doubtful
                 .entry(place.topic_id)
                 .or_default()
-                .insert(place.index, new.start.max(old.start)..old.end);
+                .insert(place.index, new.start.max(old.start).max(cleaned_end)..old.end);
         }
     }
     // The earlier copy may have the same holes, and the cluster forgets a gap once its loss is accepted. So only the copies can tell.
-    for (id, mut offsets) in doubtful {
+    for (id, offsets) in doubtful {
         let new = &copier.topics[&id].chain;
         let Some(old) = earlier.topic_by_id(id) else { continue };
-        let mut before = match count_records(vault, old, &offsets).await {
-            Err(BackupError::Damaged(_)) => {
-                topics.push((new.name.clone(), id));
-                continue;
-            }
-            counts => counts?,
+        let has_lost = match count_records(vault, old, &offsets).await {
+            Err(BackupError::Damaged(_)) => true,
+            before => before?
+                .iter()
+                .zip(count_records(vault, new, &offsets).await?)
+                .any(|(before, now)| *before > now),
         };
-        // If the earlier copy has no holes, a compaction has happened since, and explains those below its end.
-        for (index, range) in &mut offsets {
-            if let Some(cleaned_end) = cleaned_ends.get(&(id, *index))
-                && *cleaned_end > range.start
-                && before[*index] >= range.end - range.start
-            {
-                range.start = range.end.min(*cleaned_end);
-                before[*index] = range.end - range.start;
-            }
-        }
-        let now = count_records(vault, new, &offsets).await?;
-        if before.iter().zip(now).any(|(before, now)| *before > now) {
+        if has_lost {
             topics.push((new.name.clone(), id));
         }
     }

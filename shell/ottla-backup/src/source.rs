@@ -293,8 +293,15 @@ pub(crate) async fn has_all_tombstones<E: Env>(
 pub(crate) struct HoleCauses {
     /// It lacks records whose loss nobody has accepted. `None` for Apache Kafka and Ottla before 0.6.0.
     pub(crate) has_gap: Option<bool>,
-    /// The cleaner may have removed records below this offset, perhaps under an earlier `cleanup.policy`.
-    pub(crate) cleaned_end: i64,
+    /// The offset that the cleaner has reached, and the milliseconds since its last work.
+    last_cleaning: Option<(i64, i64)>,
+}
+
+impl HoleCauses {
+    /// The offset below which the cleaner may have removed records in the last `time_ms`, perhaps under another `cleanup.policy`.
+    pub(crate) fn cleaned_within(&self, time_ms: i64) -> i64 {
+        self.last_cleaning.filter(|(_, age_ms)| *age_ms < time_ms).map_or(0, |(end, _)| end)
+    }
 }
 
 pub(crate) async fn hole_causes<E: Env>(
@@ -303,12 +310,10 @@ pub(crate) async fn hole_causes<E: Env>(
 ) -> Result<HoleCauses> {
     let question = BackupCall::HasGap { topic_id: place.topic_id, partition: place.index as i32 };
     let answer = call(client, (place.leader, Lane::default()), &question).await?;
-    let parts = answer.as_ref().and_then(|answer| answer.split_first());
-    let cleaned_end = parts.and_then(|(_, rest)| rest.first_chunk().copied());
-    Ok(HoleCauses {
-        has_gap: parts.map(|(has_gap, _)| *has_gap != 0),
-        cleaned_end: cleaned_end.map_or(0, i64::from_be_bytes),
-    })
+    let answer = answer.unwrap_or_default();
+    let number = |at: usize| Some(i64::from_be_bytes(*answer.get(at..)?.first_chunk()?));
+    let has_gap = answer.first().map(|has_gap| *has_gap != 0);
+    Ok(HoleCauses { has_gap, last_cleaning: number(1).zip(number(9)) })
 }
 
 /// The error for a leader that has records and sends none.

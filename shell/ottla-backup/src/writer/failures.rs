@@ -46,7 +46,8 @@ impl<E: Env> BackupWriter<E> {
         }
         if newest.head.number > 1 {
             tracing::warn!(
-                "no restore point has expired. If the store is full, enlarge it, or lower the retention with --keep and --shorten"
+                "no restore point has expired. If the store is full, enlarge it, or lower the retention with \
+                 `ottla backup create URL --keep TIME --shorten`"
             );
         }
         let mut unused = Vec::new();

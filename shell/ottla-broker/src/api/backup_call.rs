@@ -72,7 +72,8 @@ pub(super) async fn answer<E: Env>(
             let facts = topic.and_then(|topic| {
                 let log = &topic.partition(partition)?.log;
                 let has_gap = log.gaps().iter().any(|gap| !gap.is_accepted);
-                Some([u8::from(has_gap)].into_iter().chain(log.cleaned_end().to_be_bytes()))
+                let cleaning = log.last_cleaning().into_iter().flat_map(<[i64; 2]>::from);
+                Some([u8::from(has_gap)].into_iter().chain(cleaning.flat_map(i64::to_be_bytes)))
             });
             facts.into_iter().flatten().collect()
         }

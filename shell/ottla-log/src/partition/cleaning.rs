@@ -248,6 +248,7 @@ impl<E: Env> PartitionLog<E> {
             return false;
         }
         state.cleaning.replacements.push(replacement);
+        state.cleaning.cleaned_at = Some(self.volume.env.now());
         self.request_checkpoint(&mut state);
         true
     }
@@ -258,6 +259,14 @@ impl<E: Env> PartitionLog<E> {
             state.cancel_cleaning();
             self.request_checkpoint(state);
         }
+    }
+
+    /// The offset up to which the cleaner has compacted this replica, and the milliseconds since its last work on it. `None` if it has
+    /// done none since the node's start.
+    pub fn last_cleaning(&self) -> Option<(i64, i64)> {
+        let state = self.state.lock();
+        let age = self.volume.env.now().since(state.cleaning.cleaned_at?);
+        Some((state.cleaning.cleaned_end, i64::try_from(age.as_millis()).ok()?))
     }
 
     /// Ends a round, whether it has succeeded or not.

@@ -152,11 +152,6 @@ impl<E: Env> PartitionLog<E> {
         }
     }
 
-    /// The offset up to which the cleaner has compacted this replica, or 0.
-    pub fn cleaned_end(&self) -> i64 {
-        self.state.lock().cleaning.cleaned_end
-    }
-
     /// Whether the cleaner may have changed this log or another replica.
     pub(crate) fn may_be_compacted(&self) -> bool {
         let state = self.state.lock();

@@ -10,6 +10,7 @@ use crate::lazy::Empty;
 use crate::livelock::LivelockDetector;
 use crate::read::index::AbortedTransaction;
 use crate::write::checkpoint::{PartitionRecord, SegmentRecord};
+use ottla_env::MonoTime;
 
 /// A cleaned segment and the ones that it replaces.
 #[derive(Debug, Clone)]
@@ -52,6 +53,8 @@ pub(crate) struct DroppedFiles {
 pub(crate) struct CleaningState {
     /// The offset at which the last round has ended.
     pub(crate) cleaned_end: i64,
+    /// When the cleaner has last finished a segment. It is not stored.
+    pub(crate) cleaned_at: Option<MonoTime>,
     /// Number of the newest round. A round with another number is over.
     pub(crate) round: u64,
     pub(crate) is_running: bool,
@@ -73,6 +76,7 @@ pub(crate) struct CleaningState {
 impl Empty for CleaningState {
     const EMPTY: &'static CleaningState = &CleaningState {
         cleaned_end: 0,
+        cleaned_at: None,
         round: 0,
         is_running: false,
         replacements: Vec::new(),
