@@ -200,11 +200,18 @@ pub(crate) async fn missing_copies<E: Env>(
     let mut expired = 0;
     while let Some(record) = originals.next().await.map_err(Source)? {
         if record.timestamp >= expired_before {
-            // The proof may read the whole log, so a running mirror does not repeat it while the fault lasts.
-            let is_proven = !context.options.until_caught_up
-                && context.progress.lock().has_obstacle(&Obstacle::Removed(route.source.clone()));
+            let is_explained = match limit("retention.bytes") {
+                Some(bytes) if !target.is_empty() => {
+                    is_near_limit(context, &route.target, target, bytes).await.map_err(Target)?
+                }
+                _ => false,
+            };
+            // The proof may read the whole log, so a running mirror makes it only before it reports a new fault.
+            let obstacle = Obstacle::Removed(route.source.clone());
+            let skips_proof = !context.options.until_caught_up
+                && (is_explained || context.progress.lock().has_obstacle(&obstacle));
             let rest = record.offset..source.end;
-            let needed = match is_proven {
+            let needed = match skips_proof {
                 true => Ok(Some(record.offset)),
                 false => first_needed(&context.source, &route.source, &rest, removed.end).await,
             };
@@ -215,12 +222,6 @@ pub(crate) async fn missing_copies<E: Env>(
                 removed.end - 1,
                 route.source
             );
-            let is_explained = match limit("retention.bytes") {
-                Some(bytes) if !target.is_empty() => {
-                    is_near_limit(context, &route.target, target, bytes).await.map_err(Target)?
-                }
-                _ => false,
-            };
             return Ok(Some(match limit("retention.bytes") {
                 Some(bytes) if is_explained => {
                     (Differs, format!("{lack}: it has retention.bytes={bytes}"))
