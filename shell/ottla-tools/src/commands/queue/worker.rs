@@ -205,7 +205,8 @@ impl<J: JobKind> Worker<'_, J> {
             return self.release_waiting();
         }
         while self.free_slots() > 0
-            && let Some((number, record)) = self.dispatcher.start_next(self.env.now())
+            && let Some((number, record)) =
+                self.dispatcher.start_next(self.env.now(), self.free_slots())
         {
             let job = self.jobs.start(&record);
             let sender = self.outcome_sender.clone();

@@ -152,7 +152,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
     }
 
     /// The record whose job should start now, and the number of that job.
-    pub(super) fn start_next(&mut self, now: MonoTime) -> Option<(usize, R)> {
+    pub(super) fn start_next(&mut self, now: MonoTime, free_slots: usize) -> Option<(usize, R)> {
         // In an outage, the retries of postponed records would take the turns of later records, which may pass.
         if self.outage.is_some() && self.suspects.is_empty() {
             let due = self.postponed.extract_if(.., |(retry_at, _)| *retry_at <= now);
@@ -161,7 +161,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         }
         let number = self.next_number;
         let ready = self.ready().next();
-        let due = self.next_postponed(now);
+        let due = self.next_postponed(now, free_slots);
         let record = match &self.outage {
             None if let Some(index) = due => {
                 self.retries.insert(number, now);
@@ -344,13 +344,16 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         blamed
     }
 
-    /// The index of the postponed record to retry now. One that was refused least often is the most likely to pass.
-    fn next_postponed(&self, now: MonoTime) -> Option<usize> {
-        let is_due = |index: &usize| now >= self.retries_resume_at.max(self.postponed[*index].0);
-        (0..self.postponed.len()).filter(is_due).min_by_key(|index| {
-            let place = place(&self.postponed[*index].1.record);
-            (self.postponements.get(&place).map(|(times, _)| *times), place)
-        })
+    /// The index of the postponed record to retry now. One that was refused least often is the most likely to pass. A first retry
+    /// does not wait for the others' pause if it leaves a slot free.
+    fn next_postponed(&self, now: MonoTime, free_slots: usize) -> Option<usize> {
+        let due = self.postponed.iter().enumerate().filter(|(_, (retry_at, _))| now >= *retry_at);
+        let ranks = due.map(|(index, (_, suspect))| {
+            let place = place(&suspect.record);
+            (self.postponements.get(&place).map(|(times, _)| *times), place, index)
+        });
+        let (times, _, index) = ranks.min()?;
+        (now >= self.retries_resume_at || times == Some(1) && free_slots > 1).then_some(index)
     }
 
     /// The suspects, and the postponed records.

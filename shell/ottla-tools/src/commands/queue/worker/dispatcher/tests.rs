@@ -45,7 +45,7 @@ fn run(
         {
             dispatcher.add(vec![record(offset, offset % keys)]);
         }
-        let blamed = match dispatcher.start_next(now) {
+        let blamed = match dispatcher.start_next(now, 1) {
             None => dispatcher.note_nothing_to_compare(now, true, 0),
             Some((number, record)) => match service(now_ms, record.offset) {
                 None => {
@@ -153,7 +153,7 @@ fn a_postponed_record_begins_an_outage_once_nothing_else_passes() {
     dispatcher.add((0..9).map(|offset| record(offset, offset)).collect());
     for second in 0..10 {
         let now = MonoTime::default() + Duration::from_secs(second);
-        while let Some((number, record)) = dispatcher.start_next(now) {
+        while let Some((number, record)) = dispatcher.start_next(now, 1) {
             let failure =
                 ServiceFailure { kind: Unavailable, cause: String::new(), retry_after: None };
             match record.offset {
@@ -171,7 +171,7 @@ fn one_success_at_the_start_of_an_outage_blames_no_concurrent_job() {
     let now = MonoTime::default();
     let mut dispatcher = Dispatcher::new();
     dispatcher.add((0..8).map(|offset| record(offset, offset)).collect());
-    let mut jobs = Vec::from_iter(std::iter::from_fn(|| dispatcher.start_next(now)));
+    let mut jobs = Vec::from_iter(std::iter::from_fn(|| dispatcher.start_next(now, 1)));
     let (number, last) = jobs.pop().unwrap();
     assert!(dispatcher.note_success(number, &last).is_empty());
     for job in jobs {
@@ -195,7 +195,7 @@ fn an_outage_looks_for_another_key_behind_many_records_of_the_suspect() {
     let now = MonoTime::default();
     let mut dispatcher = Dispatcher::new();
     dispatcher.add((0..30).map(|offset| record(offset, 0)).collect());
-    let job = dispatcher.start_next(now).unwrap();
+    let job = dispatcher.start_next(now, 1).unwrap();
     let failure = ServiceFailure { kind: Other, cause: String::new(), retry_after: None };
     assert!(dispatcher.note_failure(now, job, failure, 0).is_none());
     assert!(dispatcher.note_nothing_to_compare(now, true, 0).is_empty());
@@ -218,7 +218,7 @@ fn longest_wait_ms(backlog: i64, refusal_ms: impl Fn(i64, usize) -> Option<i64>)
             dispatcher.add(vec![record(next_offset, next_offset)]);
             next_offset += 1;
         }
-        if let Some((number, record)) = dispatcher.start_next(at(now_ms)) {
+        if let Some((number, record)) = dispatcher.start_next(at(now_ms), 1) {
             let earlier = attempts.entry(record.offset).or_default();
             if let Some(time_ms) = refusal_ms(record.offset, *earlier) {
                 now_ms += time_ms;
@@ -252,4 +252,20 @@ fn a_postponed_record_that_passes_changes_nothing_for_the_others() {
         (offset % 10 < 3 || offset % 100 == 55 && earlier == 0).then_some(1)
     });
     assert!(wait_ms < 1000, "{wait_ms}");
+}
+
+#[test]
+fn a_first_retry_takes_a_spare_slot_while_the_others_pause() {
+    let now = MonoTime::default();
+    let mut dispatcher = Dispatcher::new();
+    dispatcher.add(vec![record(0, 0), record(1, 1)]);
+    let refused = dispatcher.start_next(now, 1).unwrap();
+    let failure = ServiceFailure { kind: Unavailable, cause: String::new(), retry_after: None };
+    assert!(dispatcher.note_failure(now, refused, failure, 0).is_none());
+    let (number, accepted) = dispatcher.start_next(now, 1).unwrap();
+    assert!(dispatcher.note_success(number, &accepted).is_empty());
+    dispatcher.retries_resume_at = now + BACKOFF_MAX;
+    let due_at = now + Duration::from_secs(1);
+    assert!(dispatcher.start_next(due_at, 1).is_none());
+    assert_eq!(dispatcher.start_next(due_at, 2).map(|(_, record)| record.offset), Some(0));
 }
