@@ -44,12 +44,12 @@ impl Drop for Folder {
     }
 }
 
-/// Returns a command for the binary, without the caller's environment variables, and without the default HTTP port. `env` resets the signal handlers, because `nohup` and
+/// Returns a command for the binary, without environment variables. `env` resets the signal handlers, because `nohup` and
 /// background shells start the tests with some signals ignored.
 pub(crate) fn ottla(folder: &Folder) -> Command {
     let mut command = Command::new("/usr/bin/env");
     command.args(["--default-signal=HUP,INT,QUIT", env!("CARGO_BIN_EXE_ottla")]);
-    command.env_clear().env("OTTLA_HTTP_LISTEN", "off").current_dir(folder.path());
+    command.env_clear().current_dir(folder.path());
     command
 }
 
@@ -119,6 +119,10 @@ impl Node {
 
     /// Starts a node whose log is not read by the test.
     pub(crate) fn start_with_log(command: &mut Command, log: Stdio) -> Self {
+        // Another program on this machine may need the default HTTP port. A test that needs HTTP asks for a free one.
+        if command.get_envs().all(|(name, _)| name != "OTTLA_HTTP_LISTEN") {
+            command.env("OTTLA_HTTP_LISTEN", "off");
+        }
         let piped = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
         let mut child = piped.spawn().unwrap();
         let mut out = BufReader::new(child.stdout.take().unwrap());
