@@ -255,3 +255,17 @@ fn every_kind_of_failure_is_delayed() {
         }
     });
 }
+
+/// Goal: a client can read its refusal before it sees the close.
+#[test]
+fn the_connection_is_closed_a_while_after_a_refusal() {
+    on_sim(async |place| {
+        let node = start(&place, &[]).await;
+        let mut client = connect(&node).await;
+        client.call(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).await;
+        assert_eq!(authenticate(&mut client, &plain::message("ann", "wrong")).await.error_code, 58);
+        let refused_at = node.env.now();
+        assert!(client.is_closed().await);
+        assert!((50..200).contains(&(node.env.now() - refused_at).as_millis()));
+    });
+}

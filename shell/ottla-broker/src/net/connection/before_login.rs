@@ -1,5 +1,7 @@
 //! Serves a connection until its first login is complete.
 
+use std::time::Duration;
+
 use ottla_env::Env;
 
 use super::{ClientConnection, ConnectionEnd};
@@ -9,6 +11,9 @@ use crate::net::report;
 
 /// Limit of requests before the login. Clients need five at most.
 const REQUESTS_MAX: usize = 16;
+/// The connection stays open this long after a refusal. kafka-python drops a response that it reads together with the close, and
+/// would report a timeout instead of the wrong password.
+const CLOSE_DELAY: Duration = Duration::from_millis(100);
 
 impl<E: Env> ClientConnection<E> {
     pub(super) async fn serve_anonymous(
@@ -29,7 +34,11 @@ impl<E: Env> ClientConnection<E> {
         }
         if let Err(end) = outcome.map_err(ConnectionEnd::SlotLost).flatten() {
             // The last response tells the client that its login has failed.
-            let _gone = self.socket.send();
+            let is_refusal =
+                matches!(end, ConnectionEnd::LoginFailed(_)) && !self.socket.outgoing.is_empty();
+            if self.socket.send().is_ok() && is_refusal {
+                let _lost = slot.during(&env, env.sleep(CLOSE_DELAY)).await;
+            }
             return Err(end);
         }
         self.socket.set_anonymous(false);
