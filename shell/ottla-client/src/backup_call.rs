@@ -43,9 +43,9 @@ pub enum BackupCall {
     /// Asks for the offset (int64) from which on the broker's replica of a compacted partition has all tombstones and transaction
     /// markers. The response is empty if the broker has no such replica.
     PurgedEnd { topic_id: Uuid, partition: i32 },
-    /// Asks whether (int8) the broker's replica lacks records whose loss nobody has accepted. If the cleaner has worked on it since
-    /// the broker's start, the offset that it has reached and the milliseconds since then follow (int64 each, since 0.7.0).
-    /// The response is empty without a replica.
+    /// Asks whether (int8) the broker's replica lacks records whose loss nobody has accepted. If it has lost none and the cleaner
+    /// has worked on it since the broker's start, the offset that it has reached and the milliseconds since then follow
+    /// (int64 each, since 0.7.0). The response is empty without a replica.
     HasGap { topic_id: Uuid, partition: i32 },
 }
 

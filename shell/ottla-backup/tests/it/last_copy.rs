@@ -264,6 +264,35 @@ fn an_earlier_compaction_hides_no_later_loss() {
 }
 
 #[test]
+fn a_short_compaction_hides_no_accepted_loss() {
+    run(12, 1, async |site| {
+        site.create("t", 1, &COMPACTED).await;
+        let topic = || Resource::Topic("t".into());
+        site.set(topic(), "cleanup.policy", "delete").await;
+        for number in [7, 7, 7, 7, 7, 8, 9, 10, 11, 12] {
+            site.sim.sleep(Duration::from_secs(2)).await;
+            site.write("t", number..number + 1).await;
+        }
+        site.back_up().await;
+        site.sim.sleep(Duration::from_secs(120)).await;
+        site.sim.kill("s0");
+        let segment = std::path::Path::new("/data/t-0/00000000000000000006.log");
+        let disk = site.sim.disk("s0").after(&LossPlan::kill());
+        ottla_env::Disk::remove_file(&disk, segment).unwrap();
+        site.sim.node_on("back0", disk);
+        let back = site.sibling("back", 1);
+        back.start().await;
+        let lost = back.admin().accept_loss(1, &TopicPartition::new("t", 0)).await.unwrap();
+        assert_eq!(lost.len(), 1);
+        back.set(topic(), "cleanup.policy", "compact").await;
+        back.until_compacted("t", 5).await;
+        back.set(topic(), "cleanup.policy", "delete").await;
+        let created = create(&back, BackupOptions { is_full: true, ..options() }).await.unwrap();
+        assert!(created.fault.unwrap().contains("point 1 is the last that has them"));
+    });
+}
+
+#[test]
 fn compaction_does_not_hide_a_loss() {
     run(8, 1, async |site| {
         site.create("t", 1, &COMPACTED).await;

@@ -71,8 +71,11 @@ pub(super) async fn answer<E: Env>(
             let topic = node.partitions.topic_by_id(topic_id);
             let facts = topic.and_then(|topic| {
                 let log = &topic.partition(partition)?.log;
-                let has_gap = log.gaps().iter().any(|gap| !gap.is_accepted);
-                let cleaning = log.last_cleaning().into_iter().flat_map(<[i64; 2]>::from);
+                let gaps = log.gaps();
+                let has_gap = gaps.iter().any(|gap| !gap.is_accepted);
+                // A compaction must not explain the holes of an accepted loss.
+                let cleaning = log.last_cleaning().filter(|_| gaps.is_empty());
+                let cleaning = cleaning.into_iter().flat_map(<[i64; 2]>::from);
                 Some([u8::from(has_gap)].into_iter().chain(cleaning.flat_map(i64::to_be_bytes)))
             });
             facts.into_iter().flatten().collect()

@@ -5,12 +5,13 @@
 //!
 //! A *round* is one pass of the log cleaner over a log. A *replacement* is one compacted segment that a round has written.
 
+use ottla_env::MonoTime;
+
 use super::LogState;
 use crate::lazy::Empty;
 use crate::livelock::LivelockDetector;
 use crate::read::index::AbortedTransaction;
 use crate::write::checkpoint::{PartitionRecord, SegmentRecord};
-use ottla_env::MonoTime;
 
 /// A cleaned segment and the ones that it replaces.
 #[derive(Debug, Clone)]
