@@ -8,6 +8,9 @@
 //! A flood that is held back never shows that rate. So a *probe* gives it a larger window at first and then now and again, as
 //! TCP BBR does.
 //!
+//! On a quick disk the processors limit a flood, and short steps would cost it more than they save small appends. So the window has a
+//! floor that rises with the disk's rate, and a disk that takes about 300 MB/s has no limit.
+//!
 //! A burst is no flood. Holding it back would delay it by several steps, and small appends would gain little. So the time in which
 //! the disk is idle earns a *burst allowance*, which bulk appends may use beyond the window.
 
@@ -108,7 +111,8 @@ impl FloodWindow {
         let within_target = bytes as f64 * self.stretched(target).div_duration_f64(time);
         let may_grow = self.window.limit().is_none_or(|limit| (limit as f64) < within_target);
         self.adjust(if may_grow { bytes } else { 0 }, time, target);
-        self.window.widen(1.0, self.disk_bytes(target));
+        let surplus = (self.disk_rate - CHEAP_VOLUME_RATE as f64) * SURPLUS_TIME.as_secs_f64();
+        self.window.widen(1.0, self.disk_bytes(target).max(surplus as u64));
     }
 
     /// Notes that the disk has taken `bytes` of any partition. `is_held_back` says that a flood has more.
@@ -168,13 +172,13 @@ impl FloodWindow {
         }
         // Other work may have taken a part of the disk, and give it back soon.
         self.disk_rate = rate;
-        self.probe_pause = PROBE_PAUSE_FACTOR * PROBE_PAUSE_MIN;
+        self.probe_pause = PROBE_PAUSE_AFTER_LOSS;
         self.next_probe = Some(now + self.probe_pause);
     }
 
     /// One batch is always admitted, so the average `write_bytes` may exceed the window.
     fn begin_probe(&mut self, now: MonoTime, known_rate: f64, write_bytes: u64) {
-        let judge = RateProbe::new(now, known_rate / RATE_SHARE);
+        let judge = RateProbe::new(now, known_rate / RATE_SHARE, self.next_probe.is_none());
         self.probe = Some(RunningProbe { judge, window: self.window, slack: self.slack });
         self.widen(PROBE_FACTOR, write_bytes);
         self.slack = self.slack.max(PROBE_SLACK_MIN);
@@ -193,6 +197,9 @@ impl FloodWindow {
         if outcome.has_gained {
             self.next_probe = Some(now);
             self.probe_pause = PROBE_PAUSE_MIN;
+            if self.window.limit().is_some() {
+                self.begin_probe(now, self.disk_rate, 0);
+            }
             return;
         }
         self.window = probe.window;
@@ -213,6 +220,8 @@ pub(crate) const CHEAP_VOLUME_RATE: u64 = 125_000_000;
 const BURST_BYTES_MAX: u64 = 12 << 20;
 /// A flood should get this share of the disk's rate. Second writes of small appends take some of the rest.
 const RATE_SHARE: f64 = 0.85;
+/// The window holds at least what the disk writes in this time beyond a cheap volume.
+const SURPLUS_TIME: Duration = Duration::from_millis(50);
 const SLACK_MAX: f64 = 8.0;
 const SLACK_DECAY: f64 = 0.875;
 const PROBE_FACTOR: f64 = 2.5;
@@ -220,8 +229,9 @@ const PROBE_FACTOR: f64 = 2.5;
 const PROBE_BYTES_MIN: u64 = 4 << 20;
 const PROBE_SLACK_MIN: f64 = 5.0;
 const PROBE_PAUSE_MIN: Duration = Duration::from_millis(250);
-/// A hiccup may spoil one probe, so the next follows soon. A second failure is believed.
-const PROBE_PAUSE_FACTOR: u32 = 32;
+const PROBE_PAUSE_AFTER_LOSS: Duration = Duration::from_secs(8);
+/// Hiccups may spoil several probes, and a flood on a quick disk then loses at most this multiple of the time that they lasted.
+const PROBE_PAUSE_FACTOR: u32 = 4;
 const PROBE_PAUSE_MAX: Duration = Duration::from_secs(600);
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -265,7 +275,17 @@ mod tests {
     /// processor, or what the volume needs. The volume saves up its rate for 100 ms. The step that begins after `hiccup_at` takes
     /// 80 ms longer.
     fn first_flood(mb_per_second: u64, hiccup_at: Option<Duration>) -> Vec<Duration> {
-        let mut flood = FloodWindow::new(16 << 20);
+        flood_steps(&mut FloodWindow::new(16 << 20), mb_per_second, hiccup_at, Duration::ZERO)
+    }
+
+    /// As [`first_flood`], but until `busy_until` the processors take only 125 MB/s.
+    fn flood_steps(
+        flood: &mut FloodWindow,
+        mb_per_second: u64,
+        hiccup_at: Option<Duration>,
+        busy_until: Duration,
+    ) -> Vec<Duration> {
+        let start = flood.interval.noted_at;
         let mut hiccup_at = hiccup_at;
         let mut elapsed = Duration::ZERO;
         let mut paid_until = Duration::ZERO;
@@ -275,12 +295,13 @@ mod tests {
             let bytes = (flood.window.limit().unwrap_or(8 << 20) / 1_000_000).max(1) * 1_000_000;
             paid_until = paid_until.max(elapsed) + Duration::from_micros(bytes / mb_per_second);
             let of_volume = paid_until.saturating_sub(elapsed + Duration::from_millis(100));
-            let mut time = of_volume.max(Duration::from_micros(6000 + bytes / 500));
+            let of_processor = if elapsed < busy_until { bytes / 125 } else { 6000 + bytes / 500 };
+            let mut time = of_volume.max(Duration::from_micros(of_processor));
             if hiccup_at.take_if(|at| *at < elapsed).is_some() {
                 time += Duration::from_millis(80);
             }
             elapsed += time;
-            flood.note_progress(MonoTime(0) + elapsed, bytes, true);
+            flood.note_progress(start + elapsed, bytes, true);
             flood.adjust_to_step(bytes, time, Duration::from_millis(6));
             total += bytes;
             steps.push(time);
@@ -303,14 +324,35 @@ mod tests {
     }
 
     #[test]
+    fn processors_that_are_busy_at_first_do_not_make_a_quick_volume_slow() {
+        let mut flood = FloodWindow::new(16 << 20);
+        let steps = flood_steps(&mut flood, 1000, None, Duration::from_millis(700));
+        let time: Duration = steps.iter().sum();
+        assert!(time.as_millis() < 2400, "{time:?}; without a limit it takes 2.1 s");
+    }
+
+    #[test]
+    fn a_quick_volume_needs_no_limit() {
+        let mut flood = FloodWindow::new(16 << 20);
+        for _ in 0..10 {
+            flood_steps(&mut flood, 1000, None, Duration::ZERO);
+            assert_eq!(flood.append_limit(), None);
+        }
+    }
+
+    #[test]
     fn probes_cost_small_appends_little_on_a_cheap_volume() {
-        let steps = first_flood(131, None);
+        let mut flood = FloodWindow::new(16 << 20);
+        let first = flood_steps(&mut flood, 131, None, Duration::ZERO);
+        assert!(first.iter().all(|time| time.as_millis() < 40), "{first:?}");
+        let steps = flood_steps(&mut flood, 131, None, Duration::ZERO);
         let slow: Duration = steps.iter().filter(|time| time.as_millis() >= 12).sum();
         assert!(slow.as_millis() < 300, "{slow:?}");
     }
 
     #[test]
     fn the_target_holds_on_a_disk_that_is_merely_slow() {
-        assert_eq!([40, 125, 500].map(|rate| settled(rate, 0).1), [8; 3]);
+        assert_eq!([40, 125].map(|rate| settled(rate, 0).1), [8; 2]);
+        assert_eq!(settled(500, 0).1, 16, "a quick disk has no limit");
     }
 }

@@ -1,7 +1,8 @@
 //! Judges whether a flood gains from a wider window (ADR 70). It does no I/O.
 //!
 //! Small appends wait longer during a probe, so it ends with the first sample that shows no gain. A probe that fails is then cheap
-//! enough to be repeated soon, and one that a hiccup has spoiled does little harm.
+//! enough to be repeated soon. Only the first probe of a disk is patient. The processors are often busy as a flood begins, and a
+//! quick disk would then be taken for a slow one.
 
 use std::time::Duration;
 
@@ -12,6 +13,9 @@ use ottla_env::MonoTime;
 pub(super) struct RateProbe {
     /// Only a higher rate counts as a gain.
     rate_to_beat: f64,
+    /// The further samples without a gain that the probe outlasts.
+    patience: u32,
+    /// The beginning of the samples that have all shown a gain, and their bytes.
     began: MonoTime,
     bytes: u64,
     sample_began: MonoTime,
@@ -25,8 +29,16 @@ pub(super) struct ProbeOutcome {
 }
 
 impl RateProbe {
-    pub(super) fn new(now: MonoTime, rate_to_beat: f64) -> RateProbe {
-        RateProbe { rate_to_beat, began: now, bytes: 0, sample_began: now, sample_bytes: 0 }
+    pub(super) fn new(now: MonoTime, rate_to_beat: f64, is_first: bool) -> RateProbe {
+        let patience = if is_first { FIRST_PATIENCE } else { 0 };
+        RateProbe {
+            rate_to_beat,
+            patience,
+            began: now,
+            bytes: 0,
+            sample_began: now,
+            sample_bytes: 0,
+        }
     }
 
     /// Notes that the disk has taken `bytes`. Returns the outcome once the probe is over.
@@ -40,18 +52,22 @@ impl RateProbe {
         let is_gaining = self.sample_bytes as f64 > self.rate_to_beat * sample_time.as_secs_f64();
         (self.sample_began, self.sample_bytes) = (now, 0);
         let time = now.since(self.began);
-        if is_gaining && time < PROBE_TIME {
-            return None;
-        }
         let proven_rate = self.bytes as f64 / (time + VOLUME_BURST_TIME).as_secs_f64();
-        Some(ProbeOutcome {
-            has_gained: is_gaining || proven_rate > self.rate_to_beat,
-            proven_rate,
-        })
+        let has_gained = proven_rate > self.rate_to_beat || is_gaining && time >= PROBE_TIME;
+        if has_gained || !is_gaining && self.patience == 0 {
+            return Some(ProbeOutcome { has_gained, proven_rate });
+        }
+        if !is_gaining {
+            self.patience -= 1;
+            (self.began, self.bytes) = (now, 0);
+        }
+        None
     }
 }
 
 const SAMPLE_TIME: Duration = Duration::from_millis(60);
+/// With the steps of a cheap volume, these samples take about a second.
+const FIRST_PATIENCE: u32 = 14;
 const PROBE_TIME: Duration = Duration::from_millis(500);
 /// A cloud volume is assumed to save up its rate for this long.
 const VOLUME_BURST_TIME: Duration = Duration::from_millis(100);
