@@ -74,25 +74,6 @@ consoleTest('groups: members, and a group that stands still', async ({ page, clu
 })
 
 consoleTest(
-  'groups: readers that never commit get no warning',
-  { only: 'one' },
-  async ({ page, cluster, open, check, t }) => {
-    await fill(cluster, 'followed')
-    const consumer = cluster.kafka().consumer({ groupId: 'follower' })
-    await consumer.connect()
-    t.after(() => consumer.disconnect())
-    await consumer.subscribe({ topic: 'followed' })
-    await consumer.run({ autoCommit: false, eachMessage: async () => {} })
-    await open('/console/groups?q=follower')
-    await shows(page.locator('tbody .badge:not(.warn)').first(), 'no commits')
-    await hasTexts(page.locator('tbody .warn'), [])
-    await follow(page, 'follower')
-    await shows(page, 'This group has committed no offset')
-    await check()
-  },
-)
-
-consoleTest(
   'groups: a queue without members falls behind, and removed records stay visible',
   { only: 'one' },
   async ({ page, cluster, open, check }) => {

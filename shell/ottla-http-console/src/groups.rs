@@ -141,7 +141,6 @@ impl<'a> VisibleGroup<'a> {
             lag: self.lag.into(),
             lag_ms: self.lag_ms.into(),
             uncommitted: group.uncommitted().into(),
-            runs_without_commits: group.runs_without_commits(),
             removed_unread: group.removed_unread().into(),
             trend: self.trend,
             course: Sparkline(

@@ -46,9 +46,6 @@ pub struct GroupLine {
     pub lag_ms: DisplayDuration,
     /// The records in partitions without a committed offset. The lag leaves them out.
     pub uncommitted: DisplayCount,
-    /// The group has members and no committed offset.
-    #[serde(skip)]
-    pub runs_without_commits: bool,
     /// The records that retention or DeleteRecords has removed before the group read them.
     pub removed_unread: DisplayCount,
     pub trend: Option<&'static str>,

@@ -189,15 +189,6 @@ impl GroupOverview {
         UnreadRecords::total(self.partitions.iter().map(PartitionLag::unread))
     }
 
-    /// Whether the group has members and records to read, and is known to have no committed offset. Consumers that only follow a
-    /// topic or keep their offsets elsewhere run like this, but so does one that is stuck at its first record.
-    pub fn runs_without_commits(&self) -> bool {
-        self.error.is_none()
-            && !self.members.is_empty()
-            && self.uncommitted() > 0
-            && self.partitions.iter().all(|row| row.committed.is_none())
-    }
-
     /// The sum of [`PartitionLag::uncommitted`]: records that [`GroupOverview::lag`] leaves out.
     pub fn uncommitted(&self) -> i64 {
         self.partitions.iter().filter_map(PartitionLag::uncommitted).fold(0, i64::saturating_add)

@@ -73,7 +73,7 @@ impl CoursePoint {
         let known = || group.partitions.iter().filter(|row| row.end.is_some());
         let offsets = || known().filter_map(PartitionLag::position);
         let sum = offsets().fold(0, i64::saturating_add);
-        let uncommitted = if group.runs_without_commits() { 0 } else { group.uncommitted() };
+        let uncommitted = group.uncommitted();
         let lag = group.lag().or((uncommitted > 0).then_some(0))?;
         Some(CoursePoint { at_ms, lag, sum, partitions: offsets().count(), uncommitted })
     }

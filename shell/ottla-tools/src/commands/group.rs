@@ -107,9 +107,7 @@ async fn list(admin: &Admin<OsEnv>, flags: &ListGroups) -> CommandResult {
     for group in &survey.groups {
         let listed = &group.listing;
         let lag = group.lag();
-        if let records @ 1.. = group.uncommitted()
-            && !group.runs_without_commits()
-        {
+        if let records @ 1.. = group.uncommitted() {
             output::eprint_line(&format!(
                 "warning: the lag of {} leaves out {records} records in partitions without a committed offset",
                 output::escape_control(&listed.group)
