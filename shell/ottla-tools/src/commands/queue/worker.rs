@@ -260,6 +260,9 @@ impl<J: JobKind> Worker<'_, J> {
             start::require_topic(&self.admin, &self.topic, self.topic_id).await?;
         }
         let records = polled?;
+        if records.is_empty() && self.running.is_empty() {
+            self.dispatcher.note_idle();
+        }
         if may_end && start::is_finished(&self.admin, &self.group, &self.topic).await? {
             self.ending = Some(Ok(Exit::Done));
         }

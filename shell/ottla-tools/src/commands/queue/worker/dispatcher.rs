@@ -6,7 +6,8 @@
 //! attempts, and pausing for one bad record would stop all others.
 //!
 //! A record that the service has asked to get later is never blamed. While others pass, it is postponed: it stays locked, and is
-//! retried after a back-off of its own. Such retries get at most a quarter of the time, or slow refusals would stop all other keys.
+//! retried after a back-off of its own. Slow refusals must not stop all other keys. So such retries take at most half of the idle
+//! slots, and beyond that a quarter of the time, unless no other record waits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Deref;
@@ -28,11 +29,12 @@ pub(super) struct Dispatcher<R> {
     suspects: VecDeque<Suspect<R>>,
     /// The postponed records, each with the time of its retry.
     postponed: Vec<(MonoTime, Suspect<R>)>,
-    /// How often each record has been postponed, and the newest success at the last time.
-    postponements: BTreeMap<RecordPlace, (usize, Option<usize>)>,
-    /// The running retries of postponed records by their numbers, each with the time of its start.
-    retries: BTreeMap<usize, MonoTime>,
-    /// No postponed record is retried before this time.
+    postponements: BTreeMap<RecordPlace, Postponements>,
+    /// The start of each running job, by its number.
+    started: BTreeMap<usize, MonoTime>,
+    /// The running retries of postponed records by their numbers, each with whether it has a spare slot.
+    retries: BTreeMap<usize, bool>,
+    /// Until this time, postponed records are retried only in spare slots.
     retries_resume_at: MonoTime,
     /// The first records that have failed since the last success, unless they were known to be bad.
     failed_in_a_row: BTreeSet<RecordPlace>,
@@ -54,6 +56,17 @@ pub(super) struct Suspect<R> {
     /// The number of the first job that started after the failure.
     next_number: usize,
     failed_at: MonoTime,
+    job_time: Duration,
+}
+
+/// How a record has been postponed so far.
+#[derive(Default)]
+struct Postponements {
+    times: usize,
+    /// The time that the service has taken to refuse the record.
+    job_time: Duration,
+    /// The newest success at the last time.
+    after: Option<usize>,
 }
 
 /// A record that has failed while others passed.
@@ -95,6 +108,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             suspects: VecDeque::new(),
             postponed: Vec::new(),
             postponements: BTreeMap::new(),
+            started: BTreeMap::new(),
             retries: BTreeMap::new(),
             retries_resume_at: MonoTime::default(),
             failed_in_a_row: BTreeSet::new(),
@@ -161,10 +175,12 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         }
         let number = self.next_number;
         let ready = self.ready().next();
-        let due = self.next_postponed(now, free_slots);
+        let has_spare_slot = free_slots > self.retries.len() + 1;
+        let due =
+            self.next_postponed(now).filter(|_| has_spare_slot || now >= self.retries_resume_at);
         let record = match &self.outage {
             None if let Some(index) = due => {
-                self.retries.insert(number, now);
+                self.retries.insert(number, has_spare_slot);
                 self.postponed.remove(index).1.record
             }
             None => self.waiting.remove(ready?)?,
@@ -187,7 +203,13 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             }
         };
         self.next_number += 1;
+        self.started.insert(number, now);
         Some((number, record))
+    }
+
+    /// Notes that no job runs and the queue has no further record. A retry then delays nothing.
+    pub(super) fn note_idle(&mut self) {
+        self.retries_resume_at = MonoTime::default();
     }
 
     /// Notes that the service has accepted a record. Returns the suspects that are to blame.
@@ -242,8 +264,10 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         random: u64,
     ) -> Option<Suspect<R>> {
         use ServiceFailureKind::{Gone, Other, Throttled, Unreachable};
-        if let Some(began) = self.retries.get(&number) {
-            let resume_at = now + (now.since(*began) * RETRY_PAUSE_FACTOR).min(BACKOFF_MAX);
+        let job_time = self.started.get(&number).map_or(Duration::ZERO, |began| now.since(*began));
+        // A retry that has not waited for the pause must not prolong it, or it might never end.
+        if self.retries.get(&number) == Some(&false) {
+            let resume_at = now + (job_time * RETRY_PAUSE_FACTOR).min(BACKOFF_MAX);
             self.retries_resume_at = self.retries_resume_at.max(resume_at);
         }
         let probe = self.end_job(number);
@@ -254,7 +278,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             Unreachable => false,
             // If nothing has passed since, the record becomes a suspect, and an outage may begin.
             _ if failure.is_transient() => {
-                self.postponements.get(&place).is_some_and(|(_, after)| *after != newest_success)
+                self.postponements.get(&place).is_some_and(|known| known.after != newest_success)
             }
             _ => {
                 let bad = self.known_bad.get_mut(&place).filter(|_| self.suspects.is_empty());
@@ -279,8 +303,14 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             let outage = self.outage.get_or_insert_with(|| Outage::new(now));
             outage.note_failure(now, &failure, probe, random);
         }
-        let suspect =
-            Suspect { record, failure, number, next_number: self.next_number, failed_at: now };
+        let suspect = Suspect {
+            record,
+            failure,
+            number,
+            next_number: self.next_number,
+            failed_at: now,
+            job_time,
+        };
         if is_blamed {
             return self.postpone_transient(vec![suspect]).pop();
         }
@@ -335,25 +365,25 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             self.postponements.clear();
         }
         for suspect in blamed.extract_if(.., |one| one.failure.is_transient()) {
-            let (times, after) = self.postponements.entry(place(&suspect.record)).or_default();
-            let retry_at = suspect.failed_at + backoff(*times);
-            *times += 1;
-            *after = self.newest_successes[1];
+            let known = self.postponements.entry(place(&suspect.record)).or_default();
+            let retry_at = suspect.failed_at + backoff(known.times);
+            known.times += 1;
+            known.job_time += suspect.job_time;
+            known.after = self.newest_successes[1];
             self.postponed.push((retry_at, suspect));
         }
         blamed
     }
 
-    /// The index of the postponed record to retry now. One that was refused least often is the most likely to pass. A first retry
-    /// does not wait for the others' pause if it leaves a slot free.
-    fn next_postponed(&self, now: MonoTime, free_slots: usize) -> Option<usize> {
+    /// The index of the postponed record to retry now. The one whose refusals have taken the least time comes first, so that
+    /// records which are refused slowly or again and again do not hold up the others.
+    fn next_postponed(&self, now: MonoTime) -> Option<usize> {
         let due = self.postponed.iter().enumerate().filter(|(_, (retry_at, _))| now >= *retry_at);
         let ranks = due.map(|(index, (_, suspect))| {
             let place = place(&suspect.record);
-            (self.postponements.get(&place).map(|(times, _)| *times), place, index)
+            (self.postponements.get(&place).map(|known| known.job_time), place, index)
         });
-        let (times, _, index) = ranks.min()?;
-        (now >= self.retries_resume_at || times == Some(1) && free_slots > 1).then_some(index)
+        ranks.min().map(|(_, _, index)| index)
     }
 
     /// The suspects, and the postponed records.
@@ -384,6 +414,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
 
     /// Returns the job's kind if it was the probe.
     fn end_job(&mut self, number: usize) -> Option<ProbeKind> {
+        self.started.remove(&number);
         self.retries.remove(&number);
         self.probe.take_if(|(probe, _)| *probe == number).map(|(_, kind)| kind)
     }
@@ -432,7 +463,7 @@ fn place(record: &ConsumedRecord) -> RecordPlace {
 const SEVERAL: usize = 3;
 /// Quick failures begin an outage only at this number. Otherwise a topic with many bad records would pause all the time.
 const FAILED_IN_A_ROW_MAX: usize = 10;
-/// After a failed retry of a postponed record, the next one waits this many times as long as it has taken.
+/// After a failed retry that had no spare slot, the next such one waits this many times as long as it has taken.
 const RETRY_PAUSE_FACTOR: u32 = 3;
 const SLOW_FAILURES: Duration = Duration::from_secs(1);
 /// Past these limits, a worker with an outage or postponed records takes no later record. The first is well below the default limit of a partition's locks.

@@ -254,9 +254,8 @@ fn a_postponed_record_that_passes_changes_nothing_for_the_others() {
     assert!(wait_ms < 1000, "{wait_ms}");
 }
 
-#[test]
-fn a_first_retry_takes_a_spare_slot_while_the_others_pause() {
-    let now = MonoTime::default();
+/// Offset 0 is postponed for a second, and retries pause for a minute.
+fn one_postponed(now: MonoTime) -> Dispatcher<Box<ConsumedRecord>> {
     let mut dispatcher = Dispatcher::new();
     dispatcher.add(vec![record(0, 0), record(1, 1)]);
     let refused = dispatcher.start_next(now, 1).unwrap();
@@ -265,7 +264,65 @@ fn a_first_retry_takes_a_spare_slot_while_the_others_pause() {
     let (number, accepted) = dispatcher.start_next(now, 1).unwrap();
     assert!(dispatcher.note_success(number, &accepted).is_empty());
     dispatcher.retries_resume_at = now + BACKOFF_MAX;
+    dispatcher
+}
+
+#[test]
+fn a_retry_takes_a_spare_slot_while_the_others_pause() {
+    let now = MonoTime::default();
+    let mut dispatcher = one_postponed(now);
     let due_at = now + Duration::from_secs(1);
     assert!(dispatcher.start_next(due_at, 1).is_none());
     assert_eq!(dispatcher.start_next(due_at, 2).map(|(_, record)| record.offset), Some(0));
+}
+
+/// Sends two records a second for three minutes to `slots` slots. The service needs 5 s to refuse each record whose offset is a
+/// multiple of `every`. It refuses offset 41 twice and at once. Returns the second in which it accepts that one.
+fn second_of_third_attempt(slots: usize, every: i64) -> Option<i64> {
+    let mut dispatcher = Dispatcher::new();
+    let mut running = Vec::new();
+    let mut refusals = 0;
+    for now_ms in (0..180_000_i64).step_by(10) {
+        let now = MonoTime::default() + Duration::from_millis(now_ms.unsigned_abs());
+        if now_ms % 500 == 0 {
+            dispatcher.add(vec![record(now_ms / 500, now_ms / 500)]);
+        }
+        while running.len() < slots
+            && let Some(job) = dispatcher.start_next(now, slots - running.len())
+        {
+            running.push((now_ms + if job.1.offset % every == 0 { 5000 } else { 10 }, job));
+        }
+        for (_, (number, record)) in running.extract_if(.., |(end_ms, _)| *end_ms <= now_ms) {
+            if record.offset == 41 && refusals == 2 {
+                return Some(now_ms / 1000);
+            }
+            refusals += usize::from(record.offset == 41);
+            if record.offset == 41 || record.offset % every == 0 {
+                let failure =
+                    ServiceFailure { kind: Unavailable, cause: String::new(), retry_after: None };
+                assert!(dispatcher.note_failure(now, (number, record), failure, 0).is_none());
+            } else {
+                assert!(dispatcher.note_success(number, &record).is_empty());
+            }
+        }
+    }
+    None
+}
+
+#[test]
+fn slow_refusals_of_other_records_do_not_keep_a_record_from_its_retries() {
+    // The record arrives in second 20, and its back-offs take 3 s.
+    assert_eq!(second_of_third_attempt(8, 20), Some(23));
+    for slots in [1, 2] {
+        let second = second_of_third_attempt(slots, 20);
+        assert!(second.is_some_and(|second| second < 70), "{second:?} with {slots} slots");
+    }
+}
+
+#[test]
+fn an_idle_worker_retries_without_a_pause() {
+    let now = MonoTime::default();
+    let mut dispatcher = one_postponed(now);
+    dispatcher.note_idle();
+    assert!(dispatcher.start_next(now + Duration::from_secs(1), 1).is_some());
 }
