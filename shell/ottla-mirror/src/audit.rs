@@ -10,7 +10,7 @@ use ottla_client::copying::comparison::{setting_differences, shape_differences};
 use ottla_client::copying::description::{
     DescribedSettings, TIERED, TopicDescription, compared_keys,
 };
-use ottla_client::copying::walk::{RecordWalk, digest_of, first_record, leader, offsets};
+use ottla_client::copying::walk::{RecordWalk, digest_of, first_record, leader, offset, offsets};
 use ottla_client::{Client, Isolation, Lane, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::messages::DescribeLogDirsRequest;
@@ -210,7 +210,17 @@ pub(crate) async fn missing_copies<E: Env>(
             let obstacle = Obstacle::Removed(route.source.clone());
             let skips_proof = !context.options.until_caught_up
                 && (is_explained || context.progress.lock().has_obstacle(&obstacle));
-            let rest = record.offset..source.end;
+            let mut rest = record.offset..source.end;
+            if !skips_proof && !context.options.until_caught_up {
+                // The proof would wait for each open transaction, and delay all other checks.
+                let stable = offset(
+                    &context.source,
+                    &route.source,
+                    OffsetSpec::Latest,
+                    Isolation::ReadCommitted,
+                );
+                rest.end = rest.end.min(stable.await.map_err(Source)?).max(removed.end);
+            }
             let needed = match skips_proof {
                 true => Ok(Some(record.offset)),
                 false => first_needed(&context.source, &route.source, &rest, removed.end).await,

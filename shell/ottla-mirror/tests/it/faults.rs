@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use ottla_client::{
-    NewTopic, Producer, ProducerOptions, TopicPartition, TransactionOptions, TransactionWriter,
+    NewTopic, Producer, ProducerOptions, ProducerRecord, TopicPartition, TransactionOptions,
+    TransactionWriter,
 };
 use ottla_env::Env;
 use ottla_mirror::{MirrorError, MirrorOptions};
@@ -197,6 +198,37 @@ fn records_behind_an_open_transaction_count_as_lag_and_become_a_problem() {
         transaction.commit().await.unwrap();
         until(&source.env, &running, |all| all.lag == Some(0)).await;
         assert_eq!(running.progress().problems(sim.now()), []);
+    });
+}
+
+/// The clock is simulated, so the measured time is exact.
+#[test]
+fn open_transactions_do_not_delay_the_report_of_removed_copies() {
+    run(8, 1, async |sim, source, target| {
+        source.create("t", 12, &[("cleanup.policy", "compact,delete")]).await;
+        let to = |partition: i32, number: i64| ProducerRecord {
+            partition: Some(partition),
+            key: Some(number.to_string().into()),
+            ..record("t", number)
+        };
+        source.send((0..12).map(|partition| to(partition, 0)).collect()).await;
+        let running = mirror(&sim.node("m"), (source, target), all_topics());
+        until(&source.env, &running, |all| all.records == 12).await;
+        let options = TransactionOptions {
+            timeout: Duration::from_secs(600),
+            ..TransactionOptions::new("p")
+        };
+        let mut writer = TransactionWriter::open(source.client(), options).await.unwrap();
+        let transaction = writer.begin().await.unwrap();
+        for partition in 0..12 {
+            transaction.send(to(partition, 1)).await.unwrap().await.unwrap();
+        }
+        for partition in 0..12 {
+            target.admin().delete_records(&TopicPartition::new("t", partition), 1).await.unwrap();
+        }
+        let began = sim.now();
+        until(&source.env, &running, |all| all.blocked == 12).await;
+        assert!(sim.now().since(began) < Duration::from_secs(40));
     });
 }
 
