@@ -48,7 +48,9 @@ pub(crate) async fn find<E: Env>(
             continue;
         }
         let causes = source::hole_causes(client, place).await?;
-        let cleaned_end = causes.cleaned_within(client.env().wall_ms() - earlier.head.time_ms);
+        // The earlier copy has none of the holes that the cleaner has made since its chain began.
+        let based_ms = chain.map_or(earlier.head.time_ms, |chain| chain.based_ms);
+        let cleaned_end = causes.cleaned_within(client.env().wall_ms() - based_ms);
         let is_compacted = copy.is_compacted || cleaned_end >= old.end;
         let is_deleted = old.end <= new.start;
         let is_equal = old.end == new.end && old.last == new.last;

@@ -228,6 +228,9 @@ fn a_compaction_between_two_points_is_no_loss_although_the_policy_has_changed_ba
         site.set(topic(), "cleanup.policy", "compact").await;
         site.until_compacted("t", 2).await;
         site.set(topic(), "cleanup.policy", "delete").await;
+        site.sim.sleep(Duration::from_secs(60)).await;
+        site.write("t", 9..10).await;
+        site.back_up().await;
         let created = create(site, BackupOptions { is_full: true, ..options() }).await.unwrap();
         assert_eq!(created.fault, None);
     });

@@ -12,7 +12,7 @@ use crate::net::report;
 /// Limit of requests before the login. Clients need five at most.
 const REQUESTS_MAX: usize = 16;
 /// The connection stays open this long after a refusal. kafka-python drops a response that it reads together with the close, and
-/// would report a timeout instead of the wrong password.
+/// would log a disconnect instead of the wrong password.
 const CLOSE_DELAY: Duration = Duration::from_millis(100);
 
 impl<E: Env> ClientConnection<E> {
