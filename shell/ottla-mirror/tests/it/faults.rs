@@ -208,10 +208,9 @@ fn open_transactions_do_not_delay_the_report_of_removed_copies() {
         source.create("t", 12, &[("cleanup.policy", "compact,delete")]).await;
         let to = |partition: i32, number: i64| ProducerRecord {
             partition: Some(partition),
-            key: Some(number.to_string().into()),
             ..record("t", number)
         };
-        source.send((0..12).map(|partition| to(partition, 0)).collect()).await;
+        source.send((0..12).map(|partition| to(partition, 1)).collect()).await;
         let running = mirror(&sim.node("m"), (source, target), all_topics());
         until(&source.env, &running, |all| all.records == 12).await;
         let options = TransactionOptions {
@@ -221,7 +220,7 @@ fn open_transactions_do_not_delay_the_report_of_removed_copies() {
         let mut writer = TransactionWriter::open(source.client(), options).await.unwrap();
         let transaction = writer.begin().await.unwrap();
         for partition in 0..12 {
-            transaction.send(to(partition, 1)).await.unwrap().await.unwrap();
+            transaction.send(to(partition, 2)).await.unwrap().await.unwrap();
         }
         for partition in 0..12 {
             target.admin().delete_records(&TopicPartition::new("t", partition), 1).await.unwrap();
