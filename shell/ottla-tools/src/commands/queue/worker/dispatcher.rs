@@ -36,6 +36,8 @@ pub(super) struct Dispatcher<R> {
     retries: BTreeMap<usize, bool>,
     /// Until this time, postponed records are retried only in spare slots.
     retries_resume_at: MonoTime,
+    /// The next retry is for the record that has been due longest.
+    is_turn_of_oldest: bool,
     /// The first records that have failed since the last success, unless they were known to be bad.
     failed_in_a_row: BTreeSet<RecordPlace>,
     /// The first failure since the last success, and its cause.
@@ -111,6 +113,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
             started: BTreeMap::new(),
             retries: BTreeMap::new(),
             retries_resume_at: MonoTime::default(),
+            is_turn_of_oldest: false,
             failed_in_a_row: BTreeSet::new(),
             first_failure: None,
             known_bad: BTreeMap::new(),
@@ -181,6 +184,7 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         let record = match &self.outage {
             None if let Some(index) = due => {
                 self.retries.insert(number, has_spare_slot);
+                self.is_turn_of_oldest = !self.is_turn_of_oldest;
                 self.postponed.remove(index).1.record
             }
             None => self.waiting.remove(ready?)?,
@@ -375,15 +379,18 @@ impl<R: Deref<Target = ConsumedRecord>> Dispatcher<R> {
         blamed
     }
 
-    /// The index of the postponed record to retry now. The one whose refusals have taken the least time comes first, so that
-    /// records which are refused slowly or again and again do not hold up the others.
+    /// The index of the postponed record to retry now.
+    ///
+    /// More records may be due than can be retried. So two take turns: the one whose refusals have taken the least time, and the one
+    /// that has been due longest. Without the first, records that are refused slowly or again and again would hold up the others.
+    /// Without the second, a record could wait for ever behind newer ones.
     fn next_postponed(&self, now: MonoTime) -> Option<usize> {
         let due = self.postponed.iter().enumerate().filter(|(_, (retry_at, _))| now >= *retry_at);
-        let ranks = due.map(|(index, (_, suspect))| {
-            let place = place(&suspect.record);
-            (self.postponements.get(&place).map(|known| known.job_time), place, index)
+        let first = due.min_by_key(|(_, (retry_at, suspect))| {
+            let known = self.postponements.get(&place(&suspect.record));
+            (known.filter(|_| !self.is_turn_of_oldest).map(|known| known.job_time), *retry_at)
         });
-        ranks.min().map(|(_, _, index)| index)
+        first.map(|(index, _)| index)
     }
 
     /// The suspects, and the postponed records.

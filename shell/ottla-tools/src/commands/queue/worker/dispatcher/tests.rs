@@ -276,9 +276,9 @@ fn a_retry_takes_a_spare_slot_while_the_others_pause() {
     assert_eq!(dispatcher.start_next(due_at, 2).map(|(_, record)| record.offset), Some(0));
 }
 
-/// Sends two records a second for three minutes to `slots` slots. The service needs 5 s to refuse each record whose offset is a
-/// multiple of `every`. It refuses offset 41 twice and at once. Returns the second in which it accepts that one.
-fn second_of_third_attempt(slots: usize, every: i64) -> Option<i64> {
+/// Sends two records a second for three minutes to `slots` slots. The service needs `others_ms` to refuse every tenth record. It
+/// refuses offset 41 twice, after `own_ms` each. Returns the second in which it accepts that one.
+fn second_of_third_attempt(slots: usize, others_ms: i64, own_ms: i64) -> Option<i64> {
     let mut dispatcher = Dispatcher::new();
     let mut running = Vec::new();
     let mut refusals = 0;
@@ -287,17 +287,25 @@ fn second_of_third_attempt(slots: usize, every: i64) -> Option<i64> {
         if now_ms % 500 == 0 {
             dispatcher.add(vec![record(now_ms / 500, now_ms / 500)]);
         }
+        if running.is_empty() && dispatcher.waiting.is_empty() {
+            dispatcher.note_idle();
+        }
         while running.len() < slots
             && let Some(job) = dispatcher.start_next(now, slots - running.len())
         {
-            running.push((now_ms + if job.1.offset % every == 0 { 5000 } else { 10 }, job));
+            let time_ms = match job.1.offset {
+                41 => own_ms,
+                offset if offset % 10 == 0 => others_ms,
+                _ => 10,
+            };
+            running.push((now_ms + time_ms, job));
         }
         for (_, (number, record)) in running.extract_if(.., |(end_ms, _)| *end_ms <= now_ms) {
             if record.offset == 41 && refusals == 2 {
                 return Some(now_ms / 1000);
             }
             refusals += usize::from(record.offset == 41);
-            if record.offset == 41 || record.offset % every == 0 {
+            if record.offset == 41 || record.offset % 10 == 0 {
                 let failure =
                     ServiceFailure { kind: Unavailable, cause: String::new(), retry_after: None };
                 assert!(dispatcher.note_failure(now, (number, record), failure, 0).is_none());
@@ -312,10 +320,13 @@ fn second_of_third_attempt(slots: usize, every: i64) -> Option<i64> {
 #[test]
 fn slow_refusals_of_other_records_do_not_keep_a_record_from_its_retries() {
     // The record arrives in second 20, and its back-offs take 3 s.
-    assert_eq!(second_of_third_attempt(8, 20), Some(23));
-    for slots in [1, 2] {
-        let second = second_of_third_attempt(slots, 20);
-        assert!(second.is_some_and(|second| second < 70), "{second:?} with {slots} slots");
+    assert_eq!(second_of_third_attempt(8, 5000, 10), Some(23));
+    for (slots, others_ms, own_ms) in [(1, 2500, 10), (2, 5000, 10), (1, 1000, 5000)] {
+        let second = second_of_third_attempt(slots, others_ms, own_ms);
+        assert!(
+            second.is_some_and(|second| second < 120),
+            "{second:?} with {slots} slots and {own_ms} ms"
+        );
     }
 }
 
