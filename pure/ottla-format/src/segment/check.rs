@@ -39,7 +39,8 @@ pub struct CheckedWalk {
     offsets: Range<i64>,
     /// The log's leader epochs. Batches before the first entry are not checked against them.
     epochs: Vec<EpochEntry>,
-    previous_epoch: Option<i32>,
+    /// The leader epoch of the last whole batch, unless `epochs` confirm it.
+    unconfirmed_epoch: Option<i32>,
     window: Bytes,
     window_start: u64,
     read_bytes: usize,
@@ -54,7 +55,7 @@ impl CheckedWalk {
             position,
             offsets,
             epochs,
-            previous_epoch: None,
+            unconfirmed_epoch: None,
             window,
             window_start: 0,
             read_bytes,
@@ -105,7 +106,7 @@ impl CheckedWalk {
             return Ok(None);
         }
         (self.position, self.offsets.start) = (at + size as u64, header.next_offset());
-        self.previous_epoch = Some(header.partition_leader_epoch);
+        self.unconfirmed_epoch = self.unconfirmed_epoch_of(&header);
         Ok(Some((header, batch.slice(..size))))
     }
 
@@ -129,7 +130,8 @@ impl CheckedWalk {
     }
 
     /// Whether the batch's leader epoch is plausible. One that contradicts the epoch cache is accepted if a neighbouring batch has
-    /// it too: damage does not give two batches the same wrong epoch, but the cache may have lost it.
+    /// it too: damage does not give two batches the same wrong epoch, but the cache may have lost it. A neighbour whose epoch the
+    /// cache confirms does not count, because one flipped bit can turn an epoch into the one before or after it.
     fn has_right_epoch(
         &mut self,
         source: &impl ReadAt,
@@ -137,11 +139,16 @@ impl CheckedWalk {
         header: &BatchHeader,
     ) -> io::Result<bool> {
         let epoch = header.partition_leader_epoch;
-        if self.other_epoch(header).is_none() || self.previous_epoch == Some(epoch) {
+        if self.other_epoch(header).is_none() || self.unconfirmed_epoch == Some(epoch) {
             return Ok(true);
         }
         let next = self.header_at(source, at + header.size_in_bytes() as u64)?;
-        Ok(next.is_some_and(|next| next.partition_leader_epoch == epoch))
+        Ok(next.and_then(|next| self.unconfirmed_epoch_of(&next)) == Some(epoch))
+    }
+
+    fn unconfirmed_epoch_of(&self, header: &BatchHeader) -> Option<i32> {
+        let epoch = header.partition_leader_epoch;
+        (epoch_at(&self.epochs, header.base_offset) != Some(epoch)).then_some(epoch)
     }
 
     /// The epoch that the epoch cache has for this batch, if it differs from the batch's own.
@@ -272,9 +279,13 @@ impl CheckedWalk {
 /// never contradicted.
 pub fn contradicted_epoch(epochs: &[EpochEntry], header: &BatchHeader) -> Option<i32> {
     let own = header.partition_leader_epoch;
-    let begun = epochs.partition_point(|entry| entry.start_offset <= header.base_offset);
-    let known = epochs[..begun].last()?.epoch;
+    let known = epoch_at(epochs, header.base_offset)?;
     (known != own && own != -1 && header.records_count > 0).then_some(known)
+}
+
+fn epoch_at(epochs: &[EpochEntry], offset: i64) -> Option<i32> {
+    let begun = epochs.partition_point(|entry| entry.start_offset <= offset);
+    epochs[..begun].last().map(|entry| entry.epoch)
 }
 
 const READ_BYTES: usize = 256 << 10;

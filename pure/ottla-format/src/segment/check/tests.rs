@@ -82,6 +82,16 @@ fn a_flipped_bit_costs_at_most_its_batch() {
 }
 
 #[test]
+fn an_epoch_that_damage_has_turned_into_the_neighbouring_one_is_repaired() {
+    let batches = segment();
+    for (number, epoch) in [(2, 5), (3, 2)] {
+        let mut bytes = batches.concat();
+        bytes[number * batches[0].len() + MAGIC_AT - 1] = epoch;
+        assert_eq!(walked(&bytes, bytes.len(), 4096), (batches.clone(), Vec::new()));
+    }
+}
+
+#[test]
 fn zeroes_and_a_missing_end_cost_the_batches_that_they_touch() {
     let batches = segment();
     let mut bytes = batches.concat();
