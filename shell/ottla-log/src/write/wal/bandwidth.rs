@@ -7,6 +7,9 @@
 //! ever. Only a new attempt tells a stall from a limit, and an attempt that fails makes appends slow for a second. So two writes are
 //! tried again after a minute, and each hour after a relapse. Two kinds of load are tried sooner: one that the cheapest cloud volume
 //! bears twice, and one that nearly fills that volume, and so has little latency to lose.
+//!
+//! A light load has the most to lose, and few disks are too slow for it. Its scarcities are mostly due to stalls, or to the new files
+//! that the log needs at first. So only several quick relapses in a row make its attempts rarer.
 
 use std::time::Duration;
 
@@ -32,9 +35,9 @@ pub(super) struct BandwidthWatch {
     calm_intervals: u32,
     /// When two writes are tried again, whatever the load.
     retry_at: MonoTime,
-    /// When the last scarcity ended while the load went on.
-    relieved_at: Option<MonoTime>,
-    /// The scarcities in a row that have returned within [`RELAPSE_TIME`].
+    /// A scarcity that begins before this time is a relapse.
+    relapse_until: MonoTime,
+    /// The relapses in a row.
     relapses: u32,
     /// See [`crate::DataDirOptions::scarcity_period_bytes`].
     period_bytes: Option<u64>,
@@ -75,7 +78,7 @@ impl BandwidthWatch {
         if self.slow_writes < SLOW_WRITES_MIN || self.slow_time < slow_time_min {
             return;
         }
-        if self.relieved_at.is_some_and(|relieved| now.since(relieved) < RELAPSE_TIME) {
+        if now < self.relapse_until {
             self.bearable_rate /= 2;
             self.relapses += 1;
         } else {
@@ -108,20 +111,24 @@ impl BandwidthWatch {
         self.interval_start = Some((now, lsn));
         let logged_rate = rate(std::mem::take(&mut self.logged_bytes), time);
         let load = rate(lsn - start_lsn, time);
+        let is_light = load <= LIGHT_RATE;
+        let relapse_until = now + if is_light { LIGHT_RELAPSE_TIME } else { RELAPSE_TIME };
         if !self.is_scarce {
             // With the margin, a steady load returns to two writes after a mere stall of the disk.
             self.bearable_rate = self.bearable_rate.max(logged_rate + logged_rate / 16);
         } else if now >= self.retry_at || self.relapses == 0 && load > HEAVY_RATE {
             self.is_scarce = false;
-            self.relieved_at = Some(now);
+            self.relapse_until = relapse_until;
         } else if load > self.bearable_rate.max(CHEAP_VOLUME_RATE / 2) {
             self.calm_intervals = 0;
         } else {
             self.calm_intervals += 1;
             let relapses = if load > self.bearable_rate { self.relapses } else { 0 };
+            let relapses = relapses.saturating_sub(if is_light { LIGHT_RELAPSES } else { 0 });
             if self.calm_intervals >= CALM_INTERVALS.saturating_mul(4u32.saturating_pow(relapses)) {
                 self.is_scarce = false;
-                self.relieved_at = (load > self.bearable_rate / 2).then_some(now);
+                self.relapse_until =
+                    if load > self.bearable_rate / 2 { relapse_until } else { now };
             }
         }
     }
@@ -155,6 +162,11 @@ const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_secs(3600);
 /// A scarcity that returns within this time shows that the bearable rate was too high.
 const RELAPSE_TIME: Duration = Duration::from_secs(30);
+/// The cheapest cloud volume bears this load twice, with room to spare.
+const LIGHT_RATE: u64 = 55_000_000;
+const LIGHT_RELAPSE_TIME: Duration = Duration::from_secs(2);
+/// This many relapses in a row do not delay the next attempt of a light load.
+const LIGHT_RELAPSES: u32 = 3;
 
 #[cfg(test)]
 mod tests;

@@ -61,7 +61,16 @@ fn two_writes_return_for_any_load_that_began_with_a_stall() {
 
 #[test]
 fn two_writes_are_tried_ever_more_rarely_on_a_slow_disk() {
-    assert_eq!(changes(&[(1000, 25, 30)]), [0, 4, 4, 20, 20, 84, 84, 340, 340]);
+    let expected = [0, 4, 4, 8, 8, 12, 12, 16, 16, 32, 32, 96, 96, 352, 352];
+    assert_eq!(changes(&[(1000, 25, 30)]), expected);
+}
+
+#[test]
+fn repeated_stalls_keep_no_light_load_from_two_writes() {
+    let phases = [(9, 40, 130), (1, 40, 30)].repeat(8);
+    let changes = changes(&phases);
+    assert_eq!(changes.len(), 15, "{changes:?}");
+    assert!(changes.chunks_exact(2).all(|pair| pair[1] - pair[0] <= 5), "{changes:?}");
 }
 
 #[test]
