@@ -131,8 +131,9 @@ def processor_seconds(node: Node) -> float:
 
 
 def replay(node: Node) -> None:
-    # With the default wait, a first fetch that names only empty partitions could add 500 ms.
-    settings = f"-X queued.min.messages={2 * RECORDS} -X queued.max.messages.kbytes=1000000 -X fetch.wait.max.ms=10"
+    # With the default wait, a first fetch that names only empty partitions could add 500 ms. So could the retry of a query
+    # for the first offset.
+    settings = f"-o 0 -X queued.min.messages={2 * RECORDS} -X queued.max.messages.kbytes=1000000 -X fetch.wait.max.ms=10"
     for topic in ["small", "large"]:
         kcat(node, f"-C -t {topic} -c {RECORDS} -q -f %o {settings}")
 
