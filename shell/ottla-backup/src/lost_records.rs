@@ -40,8 +40,8 @@ pub(crate) async fn find<E: Env>(
     for place in places {
         let copy = &copier.topics[&place.topic_id];
         let chain = earlier.topic_by_id(place.topic_id);
-        let chain = chain.filter(|old| old.based_ms != copy.chain.based_ms);
-        let Some(old) = chain.and_then(|old| old.partitions.get(place.index)) else { continue };
+        let Some(chain) = chain.filter(|old| old.based_ms != copy.chain.based_ms) else { continue };
+        let Some(old) = chain.partitions.get(place.index) else { continue };
         let new = &copy.chain.partitions[place.index];
         let topic = (copy.chain.name.clone(), place.topic_id);
         if old.end <= old.start || topics.last() == Some(&topic) {
@@ -49,8 +49,7 @@ pub(crate) async fn find<E: Env>(
         }
         let causes = source::hole_causes(client, place).await?;
         // The earlier copy has none of the holes that the cleaner has made since its chain began.
-        let based_ms = chain.map_or(earlier.head.time_ms, |chain| chain.based_ms);
-        let cleaned_end = causes.cleaned_within(client.env().wall_ms() - based_ms);
+        let cleaned_end = causes.cleaned_within(client.env().wall_ms() - chain.based_ms);
         let is_compacted = copy.is_compacted || cleaned_end >= old.end;
         let is_deleted = old.end <= new.start;
         let is_equal = old.end == new.end && old.last == new.last;

@@ -49,6 +49,19 @@ fn leave_room(site: &Site<'_>, bytes: usize) {
 
 /// Goal: the backup notices a node that goes back to an earlier disk, and so reuses offsets in the same leader epoch. The log may be
 /// shorter or longer afterwards, and the next restore point may be a full one.
+/// Waits for a checkpoint, kills the node, and starts a copy of it that lacks this segment of `t-0`.
+async fn start_without_segment<'a>(site: &Site<'a>, base_offset: i64) -> Site<'a> {
+    site.sim.sleep(Duration::from_secs(120)).await;
+    site.sim.kill("s0");
+    let segment = format!("/data/t-0/{base_offset:020}.log");
+    let disk = site.sim.disk("s0").after(&LossPlan::kill());
+    ottla_env::Disk::remove_file(&disk, std::path::Path::new(&segment)).unwrap();
+    site.sim.node_on("back0", disk);
+    let back = site.sibling("back", 1);
+    back.start().await;
+    back
+}
+
 #[test]
 fn the_point_before_a_loss_is_kept_and_named_until_the_loss_is_accepted() {
     for (later, is_full) in [(100..105, false), (100..150, false), (100..150, true)] {
@@ -175,14 +188,7 @@ fn a_full_point_over_a_gap_keeps_the_point_before_it() {
         // The restart writes the segments and a checkpoint.
         site.sim.kill("s0");
         site.restart(0).await;
-        site.sim.sleep(Duration::from_secs(120)).await;
-        site.sim.kill("s0");
-        let segment = std::path::Path::new("/data/t-0/00000000000000000005.log");
-        let disk = site.sim.disk("s0").after(&LossPlan::kill());
-        ottla_env::Disk::remove_file(&disk, segment).unwrap();
-        site.sim.node_on("back0", disk);
-        let back = site.sibling("back", 1);
-        back.start().await;
+        let back = start_without_segment(site, 5).await;
         let created = create(&back, BackupOptions { is_full: true, ..options() }).await.unwrap();
         assert!(created.fault.unwrap().contains("point 1 is the last that has them"));
         let again = create(&back, BackupOptions { is_full: true, ..options() }).await.unwrap();
@@ -251,14 +257,7 @@ fn an_earlier_compaction_hides_no_later_loss() {
             site.write("t", number..number + 1).await;
         }
         create(site, BackupOptions { is_full: true, ..options() }).await.unwrap();
-        site.sim.sleep(Duration::from_secs(120)).await;
-        site.sim.kill("s0");
-        let segment = std::path::Path::new("/data/t-0/00000000000000000010.log");
-        let disk = site.sim.disk("s0").after(&LossPlan::kill());
-        ottla_env::Disk::remove_file(&disk, segment).unwrap();
-        site.sim.node_on("back0", disk);
-        let back = site.sibling("back", 1);
-        back.start().await;
+        let back = start_without_segment(site, 10).await;
         let lost = back.admin().accept_loss(1, &TopicPartition::new("t", 0)).await.unwrap();
         assert_eq!(lost.len(), 1);
         let created = create(&back, BackupOptions { is_full: true, ..options() }).await.unwrap();
@@ -277,14 +276,7 @@ fn a_short_compaction_hides_no_accepted_loss() {
             site.write("t", number..number + 1).await;
         }
         site.back_up().await;
-        site.sim.sleep(Duration::from_secs(120)).await;
-        site.sim.kill("s0");
-        let segment = std::path::Path::new("/data/t-0/00000000000000000006.log");
-        let disk = site.sim.disk("s0").after(&LossPlan::kill());
-        ottla_env::Disk::remove_file(&disk, segment).unwrap();
-        site.sim.node_on("back0", disk);
-        let back = site.sibling("back", 1);
-        back.start().await;
+        let back = start_without_segment(site, 6).await;
         let lost = back.admin().accept_loss(1, &TopicPartition::new("t", 0)).await.unwrap();
         assert_eq!(lost.len(), 1);
         back.set(topic(), "cleanup.policy", "compact").await;
