@@ -6,6 +6,7 @@ pub(crate) mod second_copy;
 pub(crate) mod unsynced;
 pub(crate) mod flood_window;
 mod rate_probe;
+pub(crate) mod proven_rate;
 pub(crate) mod freeing;
 pub(crate) mod trouble;
 pub(crate) mod pacer;

@@ -159,6 +159,10 @@ impl IoScheduler {
         now < self.state.lock().small_appends_until
     }
 
+    pub(crate) fn has_background_io(&self, now: MonoTime) -> bool {
+        now < self.state.lock().background_until
+    }
+
     /// The size of a piece of background I/O. `None` if such I/O has no limit now.
     pub(crate) fn piece_bytes(&self, now: MonoTime) -> Option<u64> {
         self.state.lock().piece_bytes(now)

@@ -70,4 +70,4 @@ const SAMPLE_TIME: Duration = Duration::from_millis(60);
 const FIRST_PATIENCE: u32 = 14;
 const PROBE_TIME: Duration = Duration::from_millis(500);
 /// A cloud volume is assumed to save up its rate for this long.
-const VOLUME_BURST_TIME: Duration = Duration::from_millis(100);
+pub(super) const VOLUME_BURST_TIME: Duration = Duration::from_millis(100);

@@ -36,7 +36,10 @@ impl<E: Env> PartitionLog<E> {
             return Ok(());
         }
         if is_durable {
-            let _started = file.start_writeback(due.start, due.end - due.start);
+            let started = file.start_writeback(due.start, due.end - due.start);
+            if is_large && started.is_ok() {
+                wal.note_segment_write(due.end - due.start);
+            }
         } else {
             wal.queue_writeback(file, due, &mut self.state.lock().wal.writeback_mark);
         }

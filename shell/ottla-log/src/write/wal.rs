@@ -34,7 +34,7 @@ mod writeback;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_env::{Disk, Env};
 use ottla_format::wal::{checksum, entry, group};
@@ -107,6 +107,8 @@ pub(crate) struct Wal<E: Env> {
     /// Largest request buffer that staged entries may keep in memory.
     retained_buffer_bytes_max: usize,
     large_steps: Mutex<LargeSteps>,
+    /// The bytes of segments that were sent to the disk since the last write of the log began.
+    segment_bytes: AtomicU64,
     /// The WAL group whose write must be retried. Only the task that holds `files` uses it.
     failed_group: Mutex<Option<FailedGroup>>,
     linger: Mutex<Linger>,
@@ -169,6 +171,7 @@ impl<E: Env> Wal<E> {
                 direct_append_bytes_min,
                 options.scarcity_period_bytes,
             )),
+            segment_bytes: AtomicU64::new(0),
             failed_group: Mutex::default(),
             linger: Mutex::default(),
             files: Mutex::new(files),

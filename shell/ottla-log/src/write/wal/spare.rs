@@ -57,8 +57,10 @@ impl<E: Env> Wal<E> {
         })?;
         let disk = self.env.disk();
         let began = self.env.now();
+        self.note_zeroes(began, 0);
         if self.flush == FlushMode::None || self.scheduler.piece_bytes(began).is_none() {
             let made = allocate(disk, &path, bytes, self.flush);
+            self.note_zeroes(began, if made.is_ok() { bytes } else { 0 });
             self.end_spare(path, bytes, self.env.now().since(began), made);
             return None;
         }
@@ -141,8 +143,15 @@ impl<E: Env> Wal<E> {
             let write = || spare.file.write_all_at(&zeroes[..len as usize], spare.zeroed_bytes);
             if is_shared { self.scheduler.run(now, len, write) } else { write() }?;
             spare.zeroed_bytes += len;
+            self.note_zeroes(now, len);
         }
         Ok(())
+    }
+
+    fn note_zeroes(&self, began: MonoTime, bytes: u64) {
+        if self.flush == FlushMode::Wal {
+            self.large_steps.lock().bandwidth.note_zeroes(began, self.env.now(), bytes);
+        }
     }
 }
 

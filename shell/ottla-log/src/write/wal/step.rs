@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 
 use super::Wal;
 use super::assembly::{DirectPartition, Reference, runs_of_group};
+use super::bandwidth::LogWrite;
 use super::files::WalFiles;
 use super::large::large;
 use super::run::{DirectAppendResult, LargePartitions, StagedRun, TakenRuns};
@@ -154,13 +155,17 @@ impl<E: Env> Wal<E> {
         start_lsn: u64,
     ) -> Option<WriteOutcome> {
         let began = self.env.now();
+        let segment_bytes = self.segment_bytes.swap(0, Ordering::Relaxed);
         let written = files.write(group, start_lsn);
         let now = self.env.now();
         let time = now.since(began);
         self.pace.note(time.as_nanos(), group.len());
         if self.flush == FlushMode::Wal && written.is_ok() {
             let latency = self.scheduler.note_write(now, time);
-            self.large_steps.lock().bandwidth.note_write(now, group.len() as u64, time, latency);
+            let bytes = group.len() as u64;
+            let has_background_io = self.scheduler.has_background_io(now);
+            let write = LogWrite { began, bytes, segment_bytes, has_background_io };
+            self.large_steps.lock().bandwidth.note_write(now, write, latency);
         }
         self.note_files(files);
         if files.wants_spare() {
@@ -200,6 +205,11 @@ impl<E: Env> Wal<E> {
             self.note_durable(run.end_lsn);
         }
         WriteOutcome::Done
+    }
+
+    /// Notes that the writeback of `bytes` of a segment has been started.
+    pub(crate) fn note_segment_write(&self, bytes: u64) {
+        self.segment_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Whether the disk is too slow to write the current load twice.

@@ -105,7 +105,7 @@ impl<E: Env> Wal<E> {
         let durable = self.durable();
         self.pace.note_step(now.since(began));
         self.scheduler.note_step(now, durable - before, now.since(began));
-        self.large_steps.lock().bandwidth.note_position(now, durable);
+        self.large_steps.lock().bandwidth.note_step(now, durable, now.since(began));
         outcome
     }
 
