@@ -128,7 +128,7 @@ impl BandwidthWatch {
 
     fn begin_scarcity(&mut self, now: MonoTime) {
         let is_zeroing = now < self.zeroing_until;
-        let is_due_to_zeroes = is_zeroing && self.attempted_load <= self.assumed_rate() / 2;
+        let is_due_to_zeroes = is_zeroing && self.suffices_for(self.attempted_load);
         let is_refuted = !is_zeroing && !self.has_background_io && self.is_proven_rate_refuted(now);
         let undisturbed_rate = self.undisturbed_rate.unwrap_or(self.bearable_rate);
         self.undisturbed_rate = self.has_background_io.then_some(undisturbed_rate);
@@ -138,7 +138,10 @@ impl BandwidthWatch {
         if now >= self.relapse_until && !is_refuted {
             self.relapses = 0;
         } else if !is_due_to_zeroes {
-            self.bearable_rate /= 2;
+            // The failure of a higher load, such as a backlog that drains, says nothing about the bearable rate.
+            if self.attempted_load <= self.bearable_rate {
+                self.bearable_rate /= 2;
+            }
             self.relapses += 1;
         }
         // If the log had the disk for itself, half of its rate is left once the segments are written too.
@@ -157,7 +160,7 @@ impl BandwidthWatch {
         self.forget_slow_writes();
     }
 
-    /// Whether the slow writes show a limit that is too low for the last attempt.
+    /// Whether the slow writes show a limit that is too low for an attempt for which the proven rate should have sufficed.
     ///
     /// Some volumes save up their rate for a whole second, and so prove a rate that they cannot keep up. Each attempt would then
     /// last for a few seconds and count as a success, and the two ways would alternate for ever. But while writes are slow, a
@@ -165,6 +168,7 @@ impl BandwidthWatch {
     fn is_proven_rate_refuted(&self, now: MonoTime) -> bool {
         let limit = rate(self.slow_disk_bytes, now.since(self.slow_since));
         now < self.attempted_at + RELAPSE_TIME
+            && self.suffices_for(self.attempted_load)
             && (STALL_RATE_MAX..2 * self.attempted_load).contains(&limit)
     }
 
@@ -225,7 +229,7 @@ impl BandwidthWatch {
             self.bearable_rate = self.bearable_rate.max(logged_rate + logged_rate / 16);
         } else if now >= self.retry_at || self.relapses == 0 && load > HEAVY_RATE {
             self.end_scarcity(now, load);
-        } else if load > self.bearable_rate.max(self.assumed_rate() / 2) {
+        } else if load > self.bearable_rate && !self.suffices_for(load) {
             self.calm_intervals = 0;
         } else {
             self.calm_intervals += 1;
@@ -254,6 +258,11 @@ impl BandwidthWatch {
     /// Few disks are slower than the cheapest cloud volume.
     fn assumed_rate(&self) -> u64 {
         self.proven_rate.bytes_per_second().max(CHEAP_VOLUME_RATE)
+    }
+
+    /// Whether the disk should bear this load twice.
+    fn suffices_for(&self, load: u64) -> bool {
+        load <= self.assumed_rate() / 2
     }
 
     /// Whether the disk should bear this load twice, with room to spare.

@@ -95,6 +95,10 @@ pub(crate) struct WalFiles<D: Disk> {
     free: Vec<FreeFile>,
     newest: Option<NewestWriter>,
     written_bytes: u64,
+    /// The size of the files that writes have had to make themselves since [`WalFiles::take_zeroed_bytes`].
+    zeroed_bytes: u64,
+    /// A write has found no file, although the log had [`RECYCLED_FILES_MIN`] of them.
+    has_run_out: bool,
     /// A write that finds no file makes a short one, because a spare is on its way or the disk is slow.
     pub(super) prefers_short: bool,
 }
@@ -121,6 +125,8 @@ impl<D: Disk> WalFiles<D> {
             free: Vec::new(),
             newest: None,
             written_bytes: 0,
+            zeroed_bytes: 0,
+            has_run_out: false,
             prefers_short: false,
         }
     }
@@ -208,11 +214,24 @@ impl<D: Disk> WalFiles<D> {
     }
 
     /// Whether less than one file of room is left, although the log is large enough to live on recycled files.
+    ///
+    /// A load may outrun the checkpoints that free those files. Its writes would then make short files for ever, whose zeroes are a
+    /// third write of each byte. So a log that has once run out of files grows to its full size, by whole files.
     pub(crate) fn wants_recycling(&self) -> bool {
         let free: u64 = self.free.iter().map(|file| file.bytes).sum();
         free + self.room_bytes() < self.file_bytes
             && !self.full.is_empty()
-            && self.total_bytes() >= RECYCLED_FILES_MIN * self.file_bytes
+            && self.has_files_to_recycle()
+            && !self.has_run_out
+    }
+
+    fn has_files_to_recycle(&self) -> bool {
+        self.total_bytes() >= RECYCLED_FILES_MIN * self.file_bytes
+    }
+
+    /// The zeroes that writes have had to make themselves since the last call, because they found no file.
+    pub(crate) fn take_zeroed_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.zeroed_bytes)
     }
 
     /// Path and size of the next file, for [`allocate`].
@@ -320,7 +339,8 @@ impl<D: Disk> WalFiles<D> {
             return Ok(self.free.remove(at).bytes);
         }
         let short = (self.file_bytes / FIRST_PARTS).max(padded).next_multiple_of(ALIGNMENT);
-        let whole = if self.prefers_short { short } else { self.next_bytes.max(short) };
+        let is_short = self.prefers_short && !self.has_run_out;
+        let whole = if is_short { short } else { self.next_bytes.max(short) };
         let bytes = match allocate(&self.disk, path, whole, self.flush) {
             // On a full disk, try a short file: a deletion must go through this log before it can free space.
             Err(error) if error.passes() && short < whole => {
@@ -329,6 +349,8 @@ impl<D: Disk> WalFiles<D> {
             made => made.map(|()| whole),
         }?;
         self.grow(bytes);
+        self.zeroed_bytes += bytes;
+        self.has_run_out |= self.has_files_to_recycle();
         Ok(bytes)
     }
 

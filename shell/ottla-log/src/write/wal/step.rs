@@ -165,7 +165,11 @@ impl<E: Env> Wal<E> {
             let bytes = group.len() as u64;
             let has_background_io = self.scheduler.has_background_io(now);
             let write = LogWrite { began, bytes, segment_bytes, has_background_io };
-            self.large_steps.lock().bandwidth.note_write(now, write, latency);
+            let bandwidth = &mut self.large_steps.lock().bandwidth;
+            if let zeroed_bytes @ 1.. = files.take_zeroed_bytes() {
+                bandwidth.note_zeroes(began, now, zeroed_bytes);
+            }
+            bandwidth.note_write(now, write, latency);
         }
         self.note_files(files);
         if files.wants_spare() {

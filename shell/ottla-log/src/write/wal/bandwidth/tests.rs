@@ -121,6 +121,11 @@ fn two_writes_return_soon_after_a_replay_has_ended() {
 }
 
 #[test]
+fn two_writes_return_after_a_backlog_has_drained() {
+    assert_eq!(changes(&[(10, 72, 180), (10, 137, 180), (3000, 72, 180)]), [10, 12, 12, 24]);
+}
+
+#[test]
 fn two_writes_return_within_a_second_after_a_stall() {
     assert_eq!(changes(&[(10, 40, 130), (1, 40, 30), (60, 40, 130)]), [10, 11]);
     assert_eq!(changes(&[(10, 70, 260), (1, 70, 30), (60, 70, 260)]), [10, 11]);

@@ -158,3 +158,20 @@ fn early_checkpoints_end_the_growth_and_come_once_in_two_files() {
     assert_eq!(files.total_bytes(), 3 * FILE);
     assert!((4..=8).contains(&checkpoints), "{checkpoints} checkpoints");
 }
+
+#[test]
+fn a_log_that_outruns_its_checkpoints_stops_making_files() {
+    let disk = SimDisk::new(1);
+    let mut files = new(&disk);
+    files.prefers_short = true;
+    let mut pages = 0..;
+    // The log gets four files of entries between two checkpoints, and no spare file.
+    let zeroes = [(); 12].map(|()| {
+        for page in pages.by_ref().take(4 * FILE as usize / PAGE) {
+            files.write(&[1; PAGE], page * 4000).unwrap();
+        }
+        files.recycle(u64::MAX).unwrap();
+        files.take_zeroed_bytes()
+    });
+    assert_eq!(zeroes[3..], [0; 9], "{zeroes:?}");
+}
