@@ -94,6 +94,11 @@ impl BandwidthWatch {
         self.is_scarce
     }
 
+    /// Whether the disk has proven to be clearly quicker than the cheapest cloud volume.
+    pub(super) fn exceeds_cheap_volume(&self) -> bool {
+        self.proven_rate.bytes_per_second() > CHEAP_VOLUME_RATE / 5 * 6
+    }
+
     /// Notes a write of the write-ahead log that has ended `now`. `latency` is the time of a small write to the idle disk.
     pub(super) fn note_write(&mut self, now: MonoTime, write: LogWrite, latency: Duration) {
         let LogWrite { began, bytes, segment_bytes, has_background_io } = write;

@@ -39,11 +39,13 @@ impl<E: Env> Wal<E> {
     /// Whether a checkpoint, which takes `checkpoint_time`, should free a file before the log needs a new one.
     ///
     /// The zeroes of a new file take a cloud volume half a second. A load that the volume just bears would need many seconds to
-    /// make up for that.
+    /// make up for that. A quicker volume gets all its files at once. Its higher loads outrun the checkpoints sooner or later, and
+    /// the zeroes would then delay a node that has long been at rest.
     pub(crate) fn prefers_checkpoint(&self, checkpoint_time: Duration) -> bool {
         let zeroing = Duration::from_millis(self.file_facts.zeroing_ms.load(Ordering::Relaxed));
         self.file_facts.wants_recycling.load(Ordering::Acquire)
             && zeroing >= SLOW_ZEROING.max(checkpoint_time)
+            && !self.large_steps.lock().bandwidth.exceeds_cheap_volume()
     }
 
     /// Makes the next file ahead of time, so that no append waits while its zeroes are written. Returns the file if the caller
