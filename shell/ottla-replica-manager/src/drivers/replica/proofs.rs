@@ -51,7 +51,10 @@ impl RemovalProofs {
         Self { node_id, online_directories, elsewhere, topics, replicas, doubted_since }
     }
 
-    /// Notes a batch of records. `image` includes them. `home` gives the directories of a partition's log, if the node has one.
+    /// Notes a batch of records. `home` gives the directories of a partition's log, if the node has one.
+    ///
+    /// `image` includes the batch and nothing later. A record of a second unclean election omits the recovery state, so with a later
+    /// image that election would go unnoticed, and the first winner's log could be deleted.
     pub(super) fn note(
         &mut self,
         image: &MetadataImage,
@@ -101,10 +104,10 @@ impl RemovalProofs {
 
     /// Whether `record` has made the log at `home` the leader.
     ///
-    /// After a restart, the node reads old records beside a much later image, and the log may have moved to another directory since.
+    /// After a restart, the node reads old records again, and the log may have moved to another directory since.
     /// If its present directory was online at the election, the log is the winner's or a copy of it. A directory that was away may
-    /// have brought back an older log. Without this rule, the winner of an unclean election that fails before its first write would
-    /// count as passed over like all other replicas, and the partition would need another unclean election.
+    /// have brought back an older log. Without this rule, the winner of an unclean election that fails before its first write and is
+    /// then moved would count as passed over like all other replicas. The partition would need another unclean election.
     fn is_elected(&self, record: &PartitionChangeRecord, home: Option<LogHome>) -> bool {
         record.leader == self.node_id
             && home.is_some_and(|home| self.online_directories.contains(&home.current))

@@ -175,7 +175,7 @@ fn the_winner_of_an_unclean_election_is_not_doubted_when_it_reads_the_records_ag
         (vec![registered(&[HOME, OTHER]), failure.into()], 2, passed_over),
     ];
     for (mut records, winner, expected) in rows {
-        let history = [Step::OtherDisk, Step::Unclean(winner), Step::OwnDisk];
+        let history = [Step::OtherDisk, Step::Unclean(winner)];
         records.extend(history.into_iter().filter_map(Step::record));
         let leaderless = PartitionChangeRecord {
             topic_id: ID,
@@ -185,12 +185,13 @@ fn the_winner_of_an_unclean_election_is_not_doubted_when_it_reads_the_records_ag
             ..Default::default()
         };
         records.push(leaderless.into());
+        records.extend(Step::OwnDisk.record());
         let home = LogHome { current: HOME, future: None };
         let (mut proofs, mut machine) = read(&[], home);
         for record in &records {
             machine.replay(record).unwrap();
+            proofs.note(machine.image(), std::slice::from_ref(record), &|_| Some(home));
         }
-        proofs.note(machine.image(), &records, &|_| Some(home));
         assert_eq!(proofs.doubt((ID, 0), Some(5), HOME), expected, "{records:?}");
     }
 }
