@@ -47,8 +47,6 @@ fn leave_room(site: &Site<'_>, bytes: usize) {
         .set_capacity(site.store.objects().values().map(|one| one.len()).sum::<usize>() + bytes);
 }
 
-/// Goal: the backup notices a node that goes back to an earlier disk, and so reuses offsets in the same leader epoch. The log may be
-/// shorter or longer afterwards, and the next restore point may be a full one.
 /// Waits for a checkpoint, kills the node, and starts a copy of it that lacks this segment of `t-0`.
 async fn start_without_segment<'a>(site: &Site<'a>, base_offset: i64) -> Site<'a> {
     site.sim.sleep(Duration::from_secs(120)).await;
@@ -62,6 +60,8 @@ async fn start_without_segment<'a>(site: &Site<'a>, base_offset: i64) -> Site<'a
     back
 }
 
+/// Goal: the backup notices a node that goes back to an earlier disk, and so reuses offsets in the same leader epoch. The log may be
+/// shorter or longer afterwards, and the next restore point may be a full one.
 #[test]
 fn the_point_before_a_loss_is_kept_and_named_until_the_loss_is_accepted() {
     for (later, is_full) in [(100..105, false), (100..150, false), (100..150, true)] {
