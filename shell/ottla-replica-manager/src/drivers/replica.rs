@@ -128,7 +128,6 @@ impl<E: Env> ReplicaDriver<E> {
         // since its last run. Otherwise a disk may have been restored to another point in time than the metadata.
         let knew_all_logs =
             self.has_roles.load(Ordering::SeqCst) || self.data_dirs.intact_run().is_some();
-        self.proofs.lock().note_online_directories(image);
         for log in self.data_dirs.partitions() {
             if continues_own && knew_all_logs && image.topics.by_id(log.id().topic_id).is_none() {
                 self.proofs.lock().note_deleted(log.id().topic_id);

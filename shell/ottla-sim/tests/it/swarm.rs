@@ -35,12 +35,6 @@ fn a_missing_metadata_disk_is_reported_without_a_quorum() {
     assert_no_violations(Scenario::Operator(3), 7_410_153, 1);
 }
 
-/// Goal: a partition gets a leader again if the winner of an unclean election fails at once, and its log is then moved.
-#[test]
-fn a_moved_log_keeps_the_election_that_it_has_won() {
-    assert_no_violations(Scenario::Swarm(3), 12_300_613, 1);
-}
-
 #[test]
 fn the_operator_scenario_is_deterministic() {
     let [first, second] = [(); 2].map(|()| swarm::run_with(0, 3, Flush::Wal, Focus::Operator));

@@ -18,8 +18,6 @@ use crate::partition::replica_context::PartitionKey;
 #[derive(Debug)]
 pub(super) struct RemovalProofs {
     node_id: i32,
-    /// The data directories that this node had online, as of the last record.
-    online_directories: Vec<Uuid>,
     /// The last directory that the metadata named for a replica, if the log was in a different directory at that time. While a disk
     /// was not mounted, a new log may have replaced the one on that disk.
     elsewhere: BTreeMap<PartitionKey, Uuid>,
@@ -47,8 +45,8 @@ pub(super) enum StrayDecision {
 
 impl RemovalProofs {
     pub(super) fn new(node_id: i32) -> Self {
-        let (online_directories, elsewhere, topics, replicas, doubted_since) = Default::default();
-        Self { node_id, online_directories, elsewhere, topics, replicas, doubted_since }
+        let (elsewhere, topics, replicas, doubted_since) = Default::default();
+        Self { node_id, elsewhere, topics, replicas, doubted_since }
     }
 
     /// Notes a batch of records. `home` gives the directories of a partition's log, if the node has one.
@@ -63,14 +61,6 @@ impl RemovalProofs {
     ) {
         for record in records {
             match record {
-                MetadataRecord::RegisterBroker(record) if record.broker_id == self.node_id => {
-                    self.online_directories.clone_from(&record.log_dirs);
-                }
-                MetadataRecord::BrokerRegistrationChange(record)
-                    if record.broker_id == self.node_id && !record.log_dirs.is_empty() =>
-                {
-                    self.online_directories.clone_from(&record.log_dirs);
-                }
                 MetadataRecord::RemoveTopic(record) => {
                     self.topics.insert(record.topic_id);
                 }
@@ -87,8 +77,7 @@ impl RemovalProofs {
                     let Some(now) = image.topics.partition(key.0, key.1) else { continue };
                     let is_replica = now.replicas.contains(&self.node_id);
                     let home = home(key);
-                    let is_complete = self.is_here(key, now, home) && now.may_lead(self.node_id);
-                    if is_complete || self.is_elected(record, home) {
+                    if self.is_here(key, now, home) && now.may_lead(self.node_id) {
                         self.doubted_since.remove(&key);
                     } else if is_unclean_election(record, now) && (is_replica || home.is_some()) {
                         self.doubted_since.insert(key, (now.leader_epoch, LogDoubt::PassedOver));
@@ -102,26 +91,9 @@ impl RemovalProofs {
         }
     }
 
-    /// Whether `record` has made the log at `home` the leader.
-    ///
-    /// After a restart, the node reads old records again, and the log may have moved to another directory since.
-    /// If its present directory was online at the election, the log is the winner's or a copy of it. A directory that was away may
-    /// have brought back an older log. Without this rule, the winner of an unclean election that fails before its first write and is
-    /// then moved would count as passed over like all other replicas. The partition would need another unclean election.
-    fn is_elected(&self, record: &PartitionChangeRecord, home: Option<LogHome>) -> bool {
-        record.leader == self.node_id
-            && home.is_some_and(|home| self.online_directories.contains(&home.current))
-    }
-
     /// Notes a topic that the node's metadata had, and that a later snapshot of the same history lacks.
     pub(super) fn note_deleted(&mut self, topic_id: Uuid) {
         self.topics.insert(topic_id);
-    }
-
-    /// Notes the directories that this node has online in a snapshot.
-    pub(super) fn note_online_directories(&mut self, image: &MetadataImage) {
-        let registration = image.brokers.get(self.node_id);
-        self.online_directories = registration.map(|own| own.log_dirs.clone()).unwrap_or_default();
     }
 
     /// Notes the state that a snapshot has for one of this node's logs.

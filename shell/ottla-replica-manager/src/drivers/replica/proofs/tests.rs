@@ -3,10 +3,7 @@
 
 use ottla_metadata::controller::Controller;
 use ottla_metadata::image::RECOVERED;
-use ottla_protocol::messages::{
-    BrokerRegistrationChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord,
-    TopicRecord,
-};
+use ottla_protocol::messages::{PartitionRecord, RemoveTopicRecord, TopicRecord};
 
 use super::*;
 
@@ -152,46 +149,5 @@ fn a_move_between_directories_casts_no_doubt_on_a_log() {
         assert_eq!(doubt(Some(OTHER)), None, "{history:?}");
         assert_eq!(doubt(Some(Uuid([10; 16]))), Some(LogDoubt::Unknown), "{history:?}");
         assert_eq!(doubt(None), Some(LogDoubt::Unknown), "{history:?}");
-    }
-}
-
-#[test]
-fn the_winner_of_an_unclean_election_is_not_doubted_when_it_reads_the_records_again() {
-    let registered = |log_dirs: &[Uuid]| -> MetadataRecord {
-        RegisterBrokerRecord { broker_id: 2, log_dirs: log_dirs.to_vec(), ..Default::default() }
-            .into()
-    };
-    let failure = BrokerRegistrationChangeRecord {
-        broker_id: 2,
-        log_dirs: vec![OTHER],
-        ..Default::default()
-    };
-    let passed_over = Some(LogDoubt::PassedOver);
-    // Each row: the node's registration, the winner, and the doubt about the log, which is at `HOME` in the end.
-    let rows = [
-        (vec![registered(&[HOME, OTHER])], 2, None),
-        (vec![registered(&[HOME, OTHER])], 1, passed_over),
-        (vec![registered(&[OTHER])], 2, passed_over),
-        (vec![registered(&[HOME, OTHER]), failure.into()], 2, passed_over),
-    ];
-    for (mut records, winner, expected) in rows {
-        let history = [Step::OtherDisk, Step::Unclean(winner)];
-        records.extend(history.into_iter().filter_map(Step::record));
-        let leaderless = PartitionChangeRecord {
-            topic_id: ID,
-            partition_id: 0,
-            leader: -1,
-            isr: Some(Vec::new()),
-            ..Default::default()
-        };
-        records.push(leaderless.into());
-        records.extend(Step::OwnDisk.record());
-        let home = LogHome { current: HOME, future: None };
-        let (mut proofs, mut machine) = read(&[], home);
-        for record in &records {
-            machine.replay(record).unwrap();
-            proofs.note(machine.image(), std::slice::from_ref(record), &|_| Some(home));
-        }
-        assert_eq!(proofs.doubt((ID, 0), Some(5), HOME), expected, "{records:?}");
     }
 }
