@@ -192,6 +192,15 @@ pub trait Disk: Clone + Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The position of the first part of a file that was never written, although it may be reserved ([`File::reserve`]). `None` if
+    /// there is no such part, or if the system cannot tell. The file leaves the page cache.
+    ///
+    /// # Errors
+    /// Those of open(2) and fstat(2).
+    fn first_hole(&self, _path: &Path) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
+
     /// Whether other programs, such as Apache Kafka or a storage tool, may change a node's files while the node is stopped. This is
     /// false for a simulated disk, which only the node itself uses.
     fn is_shared(&self) -> bool {

@@ -164,6 +164,16 @@ impl Disk for OsDisk {
         Ok(created.and_then(|at| at.duration_since(UNIX_EPOCH).ok()).map(|at| at.as_nanos()))
     }
 
+    #[cfg(target_os = "linux")]
+    fn first_hole(&self, path: &Path) -> io::Result<Option<u64>> {
+        let file = watched(|| fs::File::open(path))?;
+        let len = uninterrupted(|| file.metadata())?.len();
+        // ext4 and XFS report a reserved page as data while it is cached.
+        super::linux_file::advise(&file, 0, 0, crate::disk::Advice::DontNeed);
+        let hole = watched(|| rustix::fs::seek(&file, rustix::fs::SeekFrom::Hole(0)));
+        Ok(hole.ok().filter(|position| *position < len))
+    }
+
     fn is_shared(&self) -> bool {
         true
     }

@@ -41,7 +41,7 @@ use crate::upkeep::removal::{free_space, remove_deleted_folders};
 use crate::volume::Volume;
 use crate::write::checkpoint::{Builder, CheckpointHeader, FILE_NAME};
 use crate::write::space::{Needs, Space};
-use crate::write::wal::{UnfinishedSpare, WalEpochId};
+use crate::write::wal::{UnfinishedSpare, WalEpochId, ZeroingBudget};
 
 /// Longest pause between two checks for work.
 const TICK: Duration = Duration::from_secs(1);
@@ -75,6 +75,7 @@ pub(crate) struct Flusher<E: Env> {
     epoch_id: WalEpochId,
     space: Space,
     spare: Option<UnfinishedSpare<E>>,
+    zeroing_budget: ZeroingBudget,
     /// Changed files and folders that belong to no partition, and that the next checkpoint must sync.
     written: Unsynced,
     /// Partitions with batches in memory.
@@ -92,8 +93,6 @@ pub(crate) struct Flusher<E: Env> {
     /// Earliest time of a checkpoint that only the log cleaner needs.
     cleaner_turn: MonoTime,
     checkpoint_timer: CheckpointTimer,
-    /// The duration of the last checkpoint.
-    checkpoint_time: Duration,
     /// Numbers of the logs with `retention.bytes` that have grown. Retention checks them right after the flush, because at a high
     /// rate they would be many times too large by its next regular run.
     grown: Vec<u64>,
@@ -125,12 +124,12 @@ impl<E: Env> Flusher<E> {
         let space = Space::new(volume.env.disk(), &volume.options);
         Flusher {
             checkpoint_timer: CheckpointTimer::new(now, &volume.options),
-            checkpoint_time: Duration::ZERO,
             grown: Vec::new(),
             trimmed: None,
             has_expired_files: false,
             space,
             spare: None,
+            zeroing_budget: ZeroingBudget::default(),
             volume,
             registry,
             epoch_id,
@@ -224,9 +223,7 @@ impl<E: Env> Flusher<E> {
         if needs_files && since_checkpoint > 0 {
             return DueWork::Checkpoint;
         }
-        let wants_checkpoint = since_checkpoint > options.checkpoint_bytes
-            || since_checkpoint > 0 && wal.prefers_checkpoint(self.checkpoint_time);
-        if wants_checkpoint && self.spare.is_none() {
+        if since_checkpoint > options.checkpoint_bytes {
             return DueWork::FlushAndCheckpoint;
         }
         let unflushed = next.saturating_sub(wal.flushed());
@@ -264,7 +261,6 @@ impl<E: Env> Flusher<E> {
             return DueWork::Flush;
         }
         let is_checkpoint_due = since_checkpoint > 0
-            && self.spare.is_none()
             && self.checkpoint_timer.is_worth_writing(now, since_checkpoint)
             && self.checkpoint_timer.is_due(now, || self.is_idle());
         if is_checkpoint_due { DueWork::FlushAndCheckpoint } else { DueWork::Nothing }
@@ -314,7 +310,6 @@ impl<E: Env> Flusher<E> {
 
     /// Writes all batches to segments, syncs them, replaces the checkpoint, then frees files of the write-ahead log.
     pub(crate) async fn checkpoint(&mut self, clean: bool) -> Result<(), Halt> {
-        self.finish_spare().await;
         let began = self.volume.env.now();
         self.has_expired_files = false;
         let settled = self.begin_pass().await?;
@@ -328,7 +323,6 @@ impl<E: Env> Flusher<E> {
         }
         self.volume.checkpoints.done.store(number, Ordering::Release);
         self.checkpoint_timer.note_checkpoint(began, self.volume.env.now());
-        self.checkpoint_time = self.volume.env.now().since(began);
         self.end_pass(from);
         let recycled = self.volume.wal.checkpointed(from);
         or_halt(&self.volume, recycled)?;

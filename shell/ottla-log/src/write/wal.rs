@@ -80,7 +80,7 @@ pub(crate) use ottla_format::wal::found::groups;
 pub(crate) use ottla_format::wal::found::{FoundGroup, WalFile};
 pub(crate) use run::{DirectAppendResult, RunMark, Staged};
 pub(crate) use scan::{files as scan_files, read, read_payloads};
-pub(crate) use spare::UnfinishedSpare;
+pub(crate) use spare::{UnfinishedSpare, ZeroingBudget};
 pub(crate) use staging::{Author, EntryPayload, RetainedPayload, StagedEntry, Urgency};
 pub(crate) use writeback::WritebackMark;
 
@@ -202,9 +202,10 @@ impl<E: Env> Wal<E> {
         self.admission.entry_bytes_max
     }
 
-    /// Total size of all files.
+    /// Total size of all files, including an unfinished spare.
     pub(crate) fn file_bytes(&self) -> u64 {
         self.file_facts.total_bytes.load(Ordering::Relaxed)
+            + self.file_facts.unfinished_spare_bytes.load(Ordering::Relaxed)
     }
 
     /// Removes the files that are kept for reuse.

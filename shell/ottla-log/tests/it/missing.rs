@@ -477,15 +477,7 @@ fn segments_after_the_log_end_are_set_aside() {
 /// no record of the joined segment.
 #[test]
 fn the_cleaner_may_join_the_segments_around_a_gap() {
-    let node = Node::start(&SimDisk::new(1));
-    let dir = node.dirs.main();
-    let of = id("t", 1, 0);
-    let log = dir.create_partition(&of, compacted()).unwrap();
-    for number in 0..20 {
-        let record = keyed(BatchOptions::default(), &[(number, Some(&[number; 300]))]);
-        let appended = log.append(record, &AppendOptions::client(0, 1)).unwrap();
-        node.sim.block_on(dir.wait_durable(appended.lsn)).unwrap();
-    }
+    let node = put_back::with_keys(0..20);
     let disk = node.stop(Stop::InOrder);
     let second = (1..20).map(segment).find(|path| disk.try_exists(path).unwrap()).unwrap();
     let bytes = disk.read_file(&second, 1 << 20).unwrap();

@@ -19,6 +19,8 @@ use crate::basic::values;
 use crate::world::{batch, id};
 
 const SEGMENT: &str = "/data/orders-0/00000000000000000000.log";
+/// With a pause of a millisecond, these appends make about 55 MB/s. Each is too small for a direct append.
+const HEAVY_STEP: [usize; 8] = [12_000; 8];
 
 /// A directory with the usual options and one partition, on a simulated disk.
 struct Written {
@@ -29,10 +31,14 @@ struct Written {
 }
 
 fn written() -> Written {
+    written_with(DataDirOptions::new("/data"))
+}
+
+fn written_with(options: DataDirOptions) -> Written {
     let sim = Sim::new(3);
     let env = SimEnv::clone(&sim.node("n"));
     sim.disk("n").set_latency(Duration::from_micros(100), Duration::from_micros(100));
-    let (dir, _) = DataDir::open(env.clone(), DataDirOptions::new("/data")).unwrap();
+    let (dir, _) = DataDir::open(env.clone(), options).unwrap();
     let log = dir.create_partition(&id("orders", 1, 0), LogConfig::default()).unwrap();
     let written = Written { sim, env, dir, log };
     // The first flush makes the folder.
@@ -90,25 +96,55 @@ fn a_flush_is_spread_over_time() {
     assert!(at.file_bytes() > 40_000_000, "{} bytes are flushed", at.file_bytes());
 }
 
-/// Goal: beside small appends, the zeroes of the next write-ahead file come in single pieces, and are complete when it is needed.
-#[test]
-fn the_zeroes_of_a_write_ahead_file_are_spread_over_time() {
-    let at = written();
+/// The MiB of zeroes that the write-ahead log gets at a time, beside `steps` times a pause of a millisecond and appends of
+/// these sizes.
+fn zeroes_beside(at: &Written, appends: &[usize], steps: usize) -> Vec<usize> {
     let recording = at.sim.disk("n").record();
-    let mut pieces = Vec::new();
-    for _ in 0..1100 {
+    let zeroes = (0..steps).map(|_| {
         let before = recording.len();
         at.sim.advance(Duration::from_millis(1));
-        at.append(20_000);
+        appends.iter().for_each(|bytes| at.append(*bytes));
         let effects = (before..recording.len()).map(|index| recording.effect(index));
-        pieces.push(effects.filter(|effect| effect.ends_with(", 1048576 bytes")).count());
-    }
-    assert_eq!(pieces.iter().sum::<usize>(), 16 + 64);
-    // The pieces that become due during a flush pass are written together after it.
-    assert!(pieces.iter().filter(|count| **count == 1).count() >= 60, "{pieces:?}");
-    let files = at.env.disk().read_dir(Path::new("/data/wal")).unwrap();
-    let names = files.iter().filter(|entry| entry.name.ends_with(".wal"));
-    assert_eq!(names.count(), 3, "the writer has made no file of its own");
+        let mib = |effect: String| {
+            (1..=8).find(|mib| effect.ends_with(&format!(", {} bytes", mib << 20)))
+        };
+        effects.filter_map(mib).sum::<usize>()
+    });
+    zeroes.filter(|mib| *mib > 0).collect()
+}
+
+/// Goal: a disk that has never been full gets its zeroes, although the cheapest volume would have no room for them.
+#[test]
+fn the_zeroes_keep_ahead_of_a_heavy_load_on_a_quick_disk() {
+    let zeroes = zeroes_beside(&written(), &HEAVY_STEP, 600);
+    assert!(zeroes.iter().sum::<usize>() >= 16 + 64, "{zeroes:?}");
+}
+
+/// Goal: once the disk has been full, a burst outruns the zeroes and ends in a file without them. The light load after it gets a file
+/// with zeroes, which are spread over time, and then the log is at rest.
+#[test]
+fn a_light_load_gets_the_zeroes_that_a_burst_has_outrun() {
+    let at = written_with(DataDirOptions {
+        scarcity_period_bytes: Some(1 << 20),
+        ..DataDirOptions::new("/data")
+    });
+    let during = zeroes_beside(&at, &HEAVY_STEP, 250);
+    assert!(during.iter().sum::<usize>() < 32, "{during:?}");
+    let after = zeroes_beside(&at, &[100], 1200);
+    assert!(after.len() >= 3 && after.iter().all(|mib| *mib < 8), "{after:?}");
+    // These appends end before the new file is half full, which would begin the next one.
+    assert!(zeroes_beside(&at, &[100], 600).is_empty());
+}
+
+/// Goal: the space that is kept for the log's growth includes an unfinished spare file. Otherwise that file would count twice, and
+/// clients would be refused although the disk has room for them.
+#[test]
+fn an_unfinished_spare_takes_no_room_from_clients() {
+    let at = written();
+    let disk = at.sim.disk("n");
+    // A quarter of the disk is kept for the log, and clients have 12 MiB.
+    disk.set_capacity((disk.used_bytes() + (8 << 20)) / 3 * 4);
+    assert_eq!(zeroes_beside(&at, &[100], 1200).iter().sum::<usize>(), 16);
 }
 
 /// Goal: a flush that is written in several pieces also works if a piece ends at skipped offsets, which a follower of a compacted

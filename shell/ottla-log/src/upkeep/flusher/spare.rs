@@ -10,30 +10,14 @@ use super::Flusher;
 pub(super) const ZEROING_TICK: Duration = Duration::from_millis(50);
 
 impl<E: Env> Flusher<E> {
-    /// Begins a spare file if the log needs one, or writes the zeroes that are due.
+    /// Begins a spare file if the log needs one, and writes as many of its zeroes as the disk has room for.
     pub(super) async fn prepare_spare(&mut self) {
-        let wal = &self.volume.wal;
-        if self.space.is_short() {
-            self.remove_spare();
-        } else if let Some(spare) = &self.spare {
-            self.fill_spare(wal.due_zeroes(spare)).await;
-        } else if wal.wants_spare() && !wal.prefers_checkpoint(self.checkpoint_time) {
+        // A spare that is begun stays on a short disk. Its removal could end the shortage, and the next spare would renew it.
+        if self.spare.is_none() && self.volume.wal.wants_spare() && !self.space.is_short() {
             self.spare = self.wait_for_disk(|volume| volume.wal.begin_spare()).await;
         }
-    }
-
-    /// Writes all missing zeroes. A checkpoint keeps the flusher busy for so long that the log could run out of room.
-    pub(super) async fn finish_spare(&mut self) {
-        self.fill_spare(u64::MAX).await;
-    }
-
-    pub(super) fn remove_spare(&mut self) {
-        if let Some(spare) = self.spare.take() {
-            self.volume.wal.remove_spare(spare);
-        }
-    }
-
-    async fn fill_spare(&mut self, bytes: u64) {
+        let Some(spare) = &self.spare else { return };
+        let bytes = self.volume.wal.due_zeroes(spare, &mut self.zeroing_budget);
         if bytes == 0 {
             return;
         }
@@ -44,6 +28,12 @@ impl<E: Env> Flusher<E> {
             false => self.wait_for_disk(move |volume| volume.wal.fill_spare(spare, bytes)).await,
         };
     }
+
+    pub(super) fn remove_spare(&mut self) {
+        if let Some(spare) = self.spare.take() {
+            self.volume.wal.remove_spare(spare);
+        }
+    }
 }
 
-const SHORT_WRITE_BYTES: u64 = 4 << 20;
+const SHORT_WRITE_BYTES: u64 = 6 << 20;

@@ -12,9 +12,9 @@
 //! that the log needs at first. So a new scarcity ends as soon as the disk has caught up with such a load, and only several quick
 //! relapses in a row make the attempts rarer.
 //!
-//! While the log grows, the zeroes of its new files are a third write of each byte. They fill a disk that bears two writes well,
-//! and in doing so they show its rate, by which a load counts as light. If that rate suffices for two writes, a scarcity that begins
-//! during the zeroes is no relapse. These attempts come to rest, because the log stops growing.
+//! While the log grows, its new files cost the disk more: either their zeroes, or a commit of the journal for each write
+//! (`spare.rs`). If the disk's rate suffices for two writes, a scarcity that begins meanwhile is no relapse. These attempts come to
+//! rest, because the log stops growing.
 //!
 //! A replay or the cleaner can fill the disk too. The attempts that fail meanwhile say nothing about the load alone, so they are
 //! forgotten once that background I/O has ended.
@@ -30,6 +30,7 @@ use crate::disk::proven_rate::ProvenRate;
 #[derive(Debug, Default)]
 pub(super) struct BandwidthWatch {
     is_scarce: bool,
+    has_been_scarce: bool,
     /// The number of the last large writes that were all slow, their bytes and their total time.
     slow_writes: u32,
     slow_bytes: u64,
@@ -43,7 +44,7 @@ pub(super) struct BandwidthWatch {
     proven_rate: ProvenRate,
     /// The time at which the last write of the log began.
     last_write_began: MonoTime,
-    /// Until then, slow writes may be due to the zeroes of a new file.
+    /// Until then, slow writes may be due to a new file.
     zeroing_until: MonoTime,
     /// Background I/O was running during the last write.
     has_background_io: bool,
@@ -94,9 +95,9 @@ impl BandwidthWatch {
         self.is_scarce
     }
 
-    /// Whether the disk has proven to be clearly quicker than the cheapest cloud volume.
-    pub(super) fn exceeds_cheap_volume(&self) -> bool {
-        self.proven_rate.bytes_per_second() > CHEAP_VOLUME_RATE / 5 * 6
+    /// Whether the disk has ever been full. Until then, it may be much quicker than [`BandwidthWatch::assumed_rate`].
+    pub(super) fn has_been_scarce(&self) -> bool {
+        self.has_been_scarce
     }
 
     /// Notes a write of the write-ahead log that has ended `now`. `latency` is the time of a small write to the idle disk.
@@ -152,6 +153,7 @@ impl BandwidthWatch {
         // If the log had the disk for itself, half of its rate is left once the segments are written too.
         self.bearable_rate = self.bearable_rate.max(rate(self.slow_bytes, self.slow_time) * 2 / 5);
         self.is_scarce = true;
+        self.has_been_scarce = true;
         self.scarce_since = now;
         self.quick_since = None;
         self.calm_intervals = 0;
@@ -177,7 +179,7 @@ impl BandwidthWatch {
             && (STALL_RATE_MAX..2 * self.attempted_load).contains(&limit)
     }
 
-    /// Notes that a new file is being filled with zeroes, of which the disk has written `bytes` between `began` and `now`.
+    /// Notes that a new file lacks zeroes, of which the disk has written `bytes` between `began` and `now`.
     pub(super) fn note_zeroes(&mut self, began: MonoTime, now: MonoTime, bytes: u64) {
         self.zeroing_until = now + ZEROING_AFTERMATH;
         self.proven_rate.note(began, now, bytes);
@@ -188,6 +190,7 @@ impl BandwidthWatch {
     pub(super) fn note_step(&mut self, now: MonoTime, lsn: u64, step_time: Duration) {
         if let Some(period_bytes) = self.period_bytes {
             self.is_scarce = lsn / period_bytes % 2 == 1;
+            self.has_been_scarce |= self.is_scarce;
             return;
         }
         if self.is_scarce && now < self.scarce_since + CALM_INTERVALS * INTERVAL {
@@ -261,7 +264,7 @@ impl BandwidthWatch {
     }
 
     /// Few disks are slower than the cheapest cloud volume.
-    fn assumed_rate(&self) -> u64 {
+    pub(super) fn assumed_rate(&self) -> u64 {
         self.proven_rate.bytes_per_second().max(CHEAP_VOLUME_RATE)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The first file of a new directory is short, because the first acknowledgement waits while its zeroes are written. Later files
 //! are larger, up to the configured size, so that a node with little load writes few zeroes. They are made in the background,
-//! before the previous one is full.
+//! before the previous one is full. A write that finds no such file only reserves the space of one; see `spare.rs`.
 //!
 //! A file is named after the position of its first WAL group (one write of the log). The caller writes one group at a time. After a
 //! transient error it must write the same group again, which then goes to the same place.
@@ -22,10 +22,10 @@ use crate::options::FlushMode;
 const FIRST_PARTS: u64 = 16;
 /// Each new file is this many times as large as the one before it, up to the full size.
 const GROWTH: u64 = 4;
-/// One file is being written, one is left during a checkpoint, and one is freed by it.
-const RECYCLED_FILES_MIN: u64 = 3;
 /// A log that has grown to this many files of the full size counts as busy.
 const BUSY_FILES: u64 = 2;
+/// Up to this fraction of a file may lack zeroes for good. With the usual size, that is room for 512 small writes.
+const UNWRITTEN_PARTS: u64 = 32;
 /// Name of a file that is prepared for later.
 pub(crate) const SPARE: &str = "spare";
 /// Alignment that `O_DIRECT` writes need.
@@ -59,6 +59,17 @@ struct CurrentFile<F> {
     path: PathBuf,
     position: u64,
     bytes: u64,
+    zeroes: Zeroes,
+}
+
+/// Whether the unused part of a file has been written before. If not, each write also waits for the file system's journal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Zeroes {
+    /// The file has them, or needs none because its writes are not synced.
+    Present,
+    Missing,
+    /// They are missing, and a spare file is ready to take this file's place.
+    Replaced,
 }
 
 /// A full file.
@@ -67,6 +78,8 @@ struct FullFile {
     end_lsn: u64,
     path: PathBuf,
     bytes: u64,
+    /// The file was left early for a spare, so much of it lacks zeroes.
+    is_replaced: bool,
 }
 
 /// A file that can be used again.
@@ -95,12 +108,8 @@ pub(crate) struct WalFiles<D: Disk> {
     free: Vec<FreeFile>,
     newest: Option<NewestWriter>,
     written_bytes: u64,
-    /// The size of the files that writes have had to make themselves since [`WalFiles::take_zeroed_bytes`].
-    zeroed_bytes: u64,
-    /// A write has found no file, although the log had [`RECYCLED_FILES_MIN`] of them.
-    has_run_out: bool,
-    /// A write that finds no file makes a short one, because a spare is on its way or the disk is slow.
-    pub(super) prefers_short: bool,
+    /// The last write has failed.
+    has_failed_write: bool,
 }
 
 impl<D: Disk> WalFiles<D> {
@@ -125,9 +134,7 @@ impl<D: Disk> WalFiles<D> {
             free: Vec::new(),
             newest: None,
             written_bytes: 0,
-            zeroed_bytes: 0,
-            has_run_out: false,
-            prefers_short: false,
+            has_failed_write: false,
         }
     }
 
@@ -136,7 +143,7 @@ impl<D: Disk> WalFiles<D> {
         WalFiles { newest: Some(NewestWriter::new(epoch)), ..self }
     }
 
-    /// Takes over the files of earlier WAL epochs. Recycles those of a usual size and removes the others.
+    /// Takes over the files of earlier WAL epochs. Recycles those that have a usual size and their zeroes, and removes the others.
     pub(crate) fn adopt(&mut self, leftover: Vec<PathBuf>) -> Result<(), DiskError> {
         // Do not reuse the spare file, because a crash may have interrupted the writing of its zeroes.
         let spare = self.spare_path();
@@ -151,13 +158,25 @@ impl<D: Disk> WalFiles<D> {
             };
             let usual = self.next_bytes..=self.file_bytes;
             let is_usual = usual.contains(&metadata.len) && metadata.len % ALIGNMENT == 0;
-            if is_usual && self.free.len() < self.free_max {
+            if is_usual
+                && self.free.len() < self.free_max
+                && !self.is_largely_unwritten(&path, metadata.len)?
+            {
                 self.free.push(FreeFile { path, bytes: metadata.len });
             } else {
                 self.disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
             }
         }
         Ok(())
+    }
+
+    /// Whether an earlier WAL epoch has only reserved this file, and has not filled it. A light load could stay in it for days.
+    fn is_largely_unwritten(&self, path: &Path, bytes: u64) -> Result<bool, DiskError> {
+        if self.flush == FlushMode::None {
+            return Ok(false);
+        }
+        let hole = self.disk.first_hole(path).map_err(DiskError::at("look at", path))?;
+        Ok(hole.is_some_and(|position| position + self.file_bytes / UNWRITTEN_PARTS < bytes))
     }
 
     /// Size of the files with entries that are still needed.
@@ -176,9 +195,9 @@ impl<D: Disk> WalFiles<D> {
         self.written_bytes
     }
 
-    /// The unused part of the current file.
-    pub(crate) fn room_bytes(&self) -> u64 {
-        self.current.as_ref().map_or(0, |current| current.bytes - current.position)
+    /// Whether the current file is only reserved.
+    pub(crate) fn lacks_zeroes(&self) -> bool {
+        self.current.as_ref().is_some_and(|current| current.zeroes != Zeroes::Present)
     }
 
     /// Removes the recycled files.
@@ -195,6 +214,7 @@ impl<D: Disk> WalFiles<D> {
         self.make_room(length, start_lsn)?;
         let current = self.current.as_mut().expect("make_room leaves a file");
         let written = current.file.write_all_at(group, current.position);
+        self.has_failed_write = written.is_err();
         written.map_err(DiskError::at("write", &current.path))?;
         current.position += length;
         self.written_bytes += length;
@@ -207,31 +227,12 @@ impl<D: Disk> WalFiles<D> {
         Ok(())
     }
 
-    /// Whether the next file should be prepared now: the current one is half full, and there is no recycled file.
+    /// Whether the next file should be prepared now: the current one lacks zeroes, or it is half full and there is no recycled file.
     pub(crate) fn wants_spare(&self) -> bool {
-        let is_half_full = |current: &CurrentFile<D::File>| current.position > current.bytes / 2;
-        self.free.is_empty() && self.current.as_ref().is_some_and(is_half_full)
-    }
-
-    /// Whether less than one file of room is left, although the log is large enough to live on recycled files.
-    ///
-    /// A load may outrun the checkpoints that free those files. Its writes would then make short files for ever, whose zeroes are a
-    /// third write of each byte. So a log that has once run out of files grows to its full size, by whole files.
-    pub(crate) fn wants_recycling(&self) -> bool {
-        let free: u64 = self.free.iter().map(|file| file.bytes).sum();
-        free + self.room_bytes() < self.file_bytes
-            && !self.full.is_empty()
-            && self.has_files_to_recycle()
-            && !self.has_run_out
-    }
-
-    fn has_files_to_recycle(&self) -> bool {
-        self.total_bytes() >= RECYCLED_FILES_MIN * self.file_bytes
-    }
-
-    /// The zeroes that writes have had to make themselves since the last call, because they found no file.
-    pub(crate) fn take_zeroed_bytes(&mut self) -> u64 {
-        std::mem::take(&mut self.zeroed_bytes)
+        self.current.as_ref().is_some_and(|current| match current.zeroes {
+            Zeroes::Missing => !self.free.iter().any(|free| free.path.ends_with(SPARE)),
+            _ => self.free.is_empty() && current.position > current.bytes / 2,
+        })
     }
 
     /// Path and size of the next file, for [`allocate`].
@@ -239,8 +240,11 @@ impl<D: Disk> WalFiles<D> {
         (self.spare_path(), self.next_bytes)
     }
 
-    /// Adds a file from [`allocate`].
+    /// Adds a file from [`allocate`]. It replaces a current file that lacks zeroes, in which a light load could stay for days.
     pub(crate) fn add_spare(&mut self, path: PathBuf, bytes: u64) {
+        if let Some(current) = self.current.as_mut().filter(|file| file.zeroes == Zeroes::Missing) {
+            current.zeroes = Zeroes::Replaced;
+        }
         self.free.push(FreeFile { path, bytes });
         self.grow(bytes);
     }
@@ -277,11 +281,11 @@ impl<D: Disk> WalFiles<D> {
         // keeps no short file at all: the second half of one is used up before the zeroes of a whole spare file can be written.
         let is_busy = self.total_bytes() >= BUSY_FILES * self.file_bytes;
         let bytes_min = if is_busy { self.next_bytes } else { self.next_bytes / GROWTH };
-        while let Some(FullFile { path, bytes, .. }) =
+        while let Some(FullFile { path, bytes, is_replaced, .. }) =
             self.full.front().filter(|full| full.end_lsn <= lsn)
         {
             let is_usual = (bytes_min..=self.file_bytes).contains(bytes);
-            if is_usual && self.free.len() < self.free_max {
+            if is_usual && !is_replaced && self.free.len() < self.free_max {
                 self.free.push(FreeFile { path: path.clone(), bytes: *bytes });
             } else {
                 self.disk.remove_file(path).map_err(DiskError::at("remove", path))?;
@@ -294,7 +298,7 @@ impl<D: Disk> WalFiles<D> {
     fn make_room(&mut self, padded: u64, start_lsn: u64) -> Result<(), DiskError> {
         let fits =
             self.current.as_ref().is_some_and(|current| current.position + padded <= current.bytes);
-        if fits {
+        if fits && !self.leaves_for_spare(padded) {
             return Ok(());
         }
         if let Some(full) = self.current.take() {
@@ -302,14 +306,15 @@ impl<D: Disk> WalFiles<D> {
                 end_lsn: start_lsn,
                 path: full.path,
                 bytes: full.bytes,
+                is_replaced: fits,
             });
         }
         let path = self.folder.join(file_name(start_lsn));
-        let bytes = self.obtain(&path, padded)?;
+        let (bytes, zeroes) = self.obtain(&path, padded)?;
         match self.begin(&path) {
             Ok(file) => {
                 let file = Arc::new(file);
-                self.current = Some(CurrentFile { file, path, position: 0, bytes });
+                self.current = Some(CurrentFile { file, path, position: 0, bytes, zeroes });
                 if let Some(newest) = &mut self.newest {
                     newest.note(&self.disk, &self.folder, start_lsn, bytes);
                 }
@@ -323,35 +328,49 @@ impl<D: Disk> WalFiles<D> {
         }
     }
 
+    /// Whether a write of `padded` bytes goes to the spare file that has replaced the current one. Large writes stay in a file that is
+    /// half full, because they soon fill it, and it can then be recycled.
+    ///
+    /// A failed write may have reached the disk, so it must be repeated in the same place. Otherwise recovery would find its
+    /// entries in two files.
+    fn leaves_for_spare(&self, padded: u64) -> bool {
+        let slow_writes_max = self.file_bytes / UNWRITTEN_PARTS / ALIGNMENT;
+        self.current.as_ref().is_some_and(|current| {
+            current.zeroes == Zeroes::Replaced
+                && current.bytes - current.position
+                    > (slow_writes_max * padded).min(current.bytes / 2)
+                && !self.has_failed_write
+                && !self.free.is_empty()
+        })
+    }
+
     /// Makes sure that the file `path` exists and has room for a write of `padded` bytes. Returns its size.
-    fn obtain(&mut self, path: &Path, padded: u64) -> Result<u64, DiskError> {
+    fn obtain(&mut self, path: &Path, padded: u64) -> Result<(u64, Zeroes), DiskError> {
         // An earlier attempt or WAL epoch may have created a file of this name. Take it off the free list even if it is too short,
         // because recycling that name later would destroy the file that replaces it.
         if let Some(at) = self.free.iter().position(|free| free.path == path) {
             let made = self.free.remove(at);
             if made.bytes >= padded {
-                return Ok(made.bytes);
+                return Ok((made.bytes, Zeroes::Present));
             }
         }
         if let Some(at) = self.free.iter().rposition(|free| free.bytes >= padded) {
             let old = &self.free[at].path;
             self.disk.rename(old, path).map_err(DiskError::at("rename", old))?;
-            return Ok(self.free.remove(at).bytes);
+            return Ok((self.free.remove(at).bytes, Zeroes::Present));
         }
         let short = (self.file_bytes / FIRST_PARTS).max(padded).next_multiple_of(ALIGNMENT);
-        let is_short = self.prefers_short && !self.has_run_out;
-        let whole = if is_short { short } else { self.next_bytes.max(short) };
-        let bytes = match allocate(&self.disk, path, whole, self.flush) {
+        let whole = self.next_bytes.max(short);
+        let writes_zeroes = self.flush == FlushMode::Wal && self.written_bytes == 0;
+        let allocate = |bytes| allocate(&self.disk, path, bytes, writes_zeroes).map(|()| bytes);
+        let bytes = match allocate(whole) {
             // On a full disk, try a short file: a deletion must go through this log before it can free space.
-            Err(error) if error.passes() && short < whole => {
-                allocate(&self.disk, path, short, self.flush).map(|()| short).map_err(|_| error)
-            }
-            made => made.map(|()| whole),
+            Err(error) if error.passes() && short < whole => allocate(short).map_err(|_| error),
+            made => made,
         }?;
         self.grow(bytes);
-        self.zeroed_bytes += bytes;
-        self.has_run_out |= self.has_files_to_recycle();
-        Ok(bytes)
+        let lacks_zeroes = self.flush == FlushMode::Wal && !writes_zeroes;
+        Ok((bytes, if lacks_zeroes { Zeroes::Missing } else { Zeroes::Present }))
     }
 
     /// Opens a file for writing.
@@ -371,34 +390,31 @@ impl<D: Disk> WalFiles<D> {
     }
 }
 
-/// Makes a file of `bytes` zeroes, so that later writes do not change its metadata. After an error it removes the file,
-/// so the call may be repeated even if a sync failed.
-///
-/// With `flush=none` the space is only reserved. No append waits for a sync of the file then, but all would wait while the zeroes fill
-/// the disk's queue.
+/// Makes a file of `bytes`. With `writes_zeroes`, later writes do not change its metadata; without, its space is only reserved.
+/// After an error it removes the file, so the call may be repeated even if a sync failed.
 pub(crate) fn allocate<D: Disk>(
     disk: &D,
     path: &Path,
     bytes: u64,
-    flush: FlushMode,
+    writes_zeroes: bool,
 ) -> Result<(), DiskError> {
     let fill = |file: &D::File| {
-        if flush == FlushMode::Wal { file.allocate(bytes) } else { file.reserve(bytes) }?;
+        if writes_zeroes { file.allocate(bytes) } else { file.reserve(bytes) }?;
         file.sync_all()
     };
-    create(disk, path, flush, fill).map(drop)
+    create(disk, path, writes_zeroes, fill).map(drop)
 }
 
 /// Creates an empty file and calls `fill`. After an error it removes the file.
 pub(super) fn create<D: Disk>(
     disk: &D,
     path: &Path,
-    flush: FlushMode,
+    writes_zeroes: bool,
     fill: impl FnOnce(&D::File) -> std::io::Result<()>,
 ) -> Result<D::File, DiskError> {
     // Bypass the page cache. Otherwise the sync would send the whole file to the disk at once, and acknowledgements would have to
     // wait for it.
-    let direct = flush == FlushMode::Wal;
+    let direct = writes_zeroes;
     let options = OpenOptions { truncate: true, direct, ..OpenOptions::read_write_create() };
     let file = disk.open(path, &options).map_err(DiskError::at("create", path))?;
     if let Err(error) = fill(&file) {

@@ -1,18 +1,21 @@
 //! Prepares the next file of the write-ahead log in the background.
 //!
-//! The zeroes of a file use up a cloud volume's allowance for bursts if they are written at once. Appends then wait behind the whole
-//! of the flusher's next pass. So beside small appends on a slow disk, the flusher writes the zeroes piece by piece between its
-//! passes, and only as fast as the log uses up its current file.
+//! A synced write to space that is only reserved must wait for the file system's journal, which doubles its latency. So a new file
+//! is filled with zeroes first. But those are a third write of each byte, and a load that a cloud volume bears twice would queue
+//! up behind them. So once the disk has shown its limit, the zeroes get only the bandwidth that the log leaves unused. A heavy load
+//! leaves none, and fills reserved files with its entries instead. It pays with the journal's latency, once for each file.
+//!
+//! Until the disk has been full, its rate is unknown, and the zeroes also keep ahead of the log. Otherwise a quick volume would be
+//! taken for the cheapest one, and its load would pay that price for nothing.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use ottla_env::buffer::AlignedBuffer;
 use ottla_env::{Disk, Env, File, MonoTime};
 
 use super::Wal;
-use super::files::{ALIGNMENT, allocate, create};
+use super::files::{allocate, create};
 use crate::error::DiskError;
 use crate::options::FlushMode;
 
@@ -22,12 +25,32 @@ pub(crate) struct UnfinishedSpare<E: Env> {
     path: PathBuf,
     bytes: u64,
     zeroed_bytes: u64,
-    began: MonoTime,
-    /// The room in the current file at the beginning, and the bytes that the log had written by then.
-    room_bytes: u64,
+    /// The bytes that the log had written when this file was begun.
     log_bytes: u64,
-    /// The time in which the zeroes have waited for the disk.
-    disk_time: Duration,
+}
+
+/// A token bucket for zeroes. It fills at a share of the disk's rate, and both writes of the log's entries draw on it too.
+#[derive(Debug, Default)]
+pub(crate) struct ZeroingBudget {
+    bytes: f64,
+    updated_at: MonoTime,
+    log_bytes: u64,
+}
+
+impl ZeroingBudget {
+    /// Returns how many zeroes may be written `now`. The log has written `log_bytes` since its start.
+    fn update(&mut self, now: MonoTime, log_bytes: u64, disk_rate: u64) -> u64 {
+        let seconds = now.since(std::mem::replace(&mut self.updated_at, now)).as_secs_f64();
+        let logged = log_bytes.saturating_sub(std::mem::replace(&mut self.log_bytes, log_bytes));
+        let rate = DISK_SHARE * disk_rate as f64;
+        self.bytes += rate * seconds - 2.0 * logged as f64;
+        self.bytes = self.bytes.clamp(-rate * DEBT_SECONDS_MAX, rate * SAVED_SECONDS_MAX);
+        self.bytes as u64
+    }
+
+    fn spend(&mut self, bytes: u64) {
+        self.bytes -= bytes as f64;
+    }
 }
 
 impl<E: Env> Wal<E> {
@@ -36,61 +59,41 @@ impl<E: Env> Wal<E> {
         self.file_facts.wants_spare.load(Ordering::Acquire)
     }
 
-    /// Whether a checkpoint, which takes `checkpoint_time`, should free a file before the log needs a new one.
-    ///
-    /// The zeroes of a new file take a cloud volume half a second. A load that the volume just bears would need many seconds to
-    /// make up for that. A quicker volume gets all its files at once. Its higher loads outrun the checkpoints sooner or later, and
-    /// the zeroes would then delay a node that has long been at rest.
-    pub(crate) fn prefers_checkpoint(&self, checkpoint_time: Duration) -> bool {
-        let zeroing = Duration::from_millis(self.file_facts.zeroing_ms.load(Ordering::Relaxed));
-        self.file_facts.wants_recycling.load(Ordering::Acquire)
-            && zeroing >= SLOW_ZEROING.max(checkpoint_time)
-            && !self.large_steps.lock().bandwidth.exceeds_cheap_volume()
-    }
-
-    /// Makes the next file ahead of time, so that no append waits while its zeroes are written. Returns the file if the caller
-    /// must still fill it. Ignores a full disk: the write that needs the file will report it.
-    pub(crate) fn begin_spare(&self) -> Option<UnfinishedSpare<E>> {
-        let ((path, bytes), room_bytes, log_bytes) = self.with_files(|files| {
-            files.wants_spare().then(|| {
-                files.prefers_short = true;
-                (files.spare(), files.room_bytes(), files.written_bytes())
-            })
-        })?;
-        let disk = self.env.disk();
-        let began = self.env.now();
-        self.note_zeroes(began, 0);
-        if self.flush == FlushMode::None || self.scheduler.piece_bytes(began).is_none() {
-            let made = allocate(disk, &path, bytes, self.flush);
-            self.note_zeroes(began, if made.is_ok() { bytes } else { 0 });
-            self.end_spare(path, bytes, self.env.now().since(began), made);
-            return None;
-        }
-        match create(disk, &path, self.flush, |file| file.reserve(bytes)) {
-            Ok(file) => Some(UnfinishedSpare {
-                file,
-                path,
-                bytes,
-                zeroed_bytes: 0,
-                began,
-                room_bytes,
-                log_bytes,
-                disk_time: Duration::ZERO,
-            }),
-            Err(error) => {
-                self.end_spare(path, bytes, Duration::ZERO, Err(error));
-                None
-            }
-        }
-    }
-
-    /// The number of zeroes that should be written now.
-    pub(crate) fn due_zeroes(&self, spare: &UnfinishedSpare<E>) -> u64 {
+    /// The number of zeroes that `spare` should get now.
+    pub(crate) fn due_zeroes(&self, spare: &UnfinishedSpare<E>, budget: &mut ZeroingBudget) -> u64 {
         let log_bytes = self.file_facts.written_bytes.load(Ordering::Relaxed);
-        let used_bytes = log_bytes.saturating_sub(spare.log_bytes);
-        let elapsed = self.env.now().since(spare.began);
-        due_bytes(spare.bytes, elapsed, used_bytes, spare.room_bytes)
-            .saturating_sub(spare.zeroed_bytes)
+        let (disk_rate, has_been_scarce) = {
+            let bandwidth = &self.large_steps.lock().bandwidth;
+            (bandwidth.assumed_rate(), bandwidth.has_been_scarce())
+        };
+        let mut bytes = budget.update(self.env.now(), log_bytes, disk_rate);
+        if !has_been_scarce {
+            let ahead = LEAD_FACTOR * log_bytes.saturating_sub(spare.log_bytes);
+            bytes = bytes.max(ahead.saturating_sub(spare.zeroed_bytes));
+        }
+        let bytes = whole_pieces(bytes).min(spare.bytes - spare.zeroed_bytes);
+        budget.spend(bytes);
+        bytes
+    }
+
+    /// Makes the next file ahead of time. Returns the file if the caller must still fill it. Ignores a full disk: the write that
+    /// needs the file will report it.
+    pub(crate) fn begin_spare(&self) -> Option<UnfinishedSpare<E>> {
+        let (path, bytes) = self.with_files(|files| files.wants_spare().then(|| files.spare()))?;
+        let disk = self.env.disk();
+        let made = match self.flush {
+            FlushMode::None => allocate(disk, &path, bytes, false),
+            FlushMode::Wal => match create(disk, &path, true, |file| file.reserve(bytes)) {
+                Ok(file) => {
+                    self.file_facts.unfinished_spare_bytes.store(bytes, Ordering::Relaxed);
+                    let log_bytes = self.file_facts.written_bytes.load(Ordering::Relaxed);
+                    return Some(UnfinishedSpare { file, path, bytes, zeroed_bytes: 0, log_bytes });
+                }
+                Err(error) => Err(error),
+            },
+        };
+        self.end_spare(path, bytes, made);
+        None
     }
 
     /// Writes up to `bytes_max` more zeroes. Returns the file unless it is finished or has failed.
@@ -100,19 +103,17 @@ impl<E: Env> Wal<E> {
         bytes_max: u64,
     ) -> Option<UnfinishedSpare<E>> {
         let end = spare.bytes.min(spare.zeroed_bytes.saturating_add(bytes_max));
-        let began = self.env.now();
         let mut written = self.write_zeroes(&mut spare, end);
-        spare.disk_time += self.env.now().since(began);
         if written.is_ok() {
             if spare.zeroed_bytes < spare.bytes {
                 return Some(spare);
             }
             written = spare.file.sync_all();
         }
-        let UnfinishedSpare { file, path, bytes, disk_time, .. } = spare;
+        let UnfinishedSpare { file, path, bytes, .. } = spare;
         drop(file);
         let made = written.map_err(DiskError::at("allocate", &path));
-        self.end_spare(path, bytes, disk_time, made);
+        self.end_spare(path, bytes, made);
         None
     }
 
@@ -120,11 +121,11 @@ impl<E: Env> Wal<E> {
     pub(crate) fn remove_spare(&self, spare: UnfinishedSpare<E>) {
         drop(spare.file);
         let _gone = self.env.disk().remove_file(&spare.path);
+        self.file_facts.unfinished_spare_bytes.store(0, Ordering::Relaxed);
     }
 
-    fn end_spare(&self, path: PathBuf, bytes: u64, time: Duration, made: Result<(), DiskError>) {
-        self.file_facts.zeroing_ms.store(time.as_millis() as u64, Ordering::Relaxed);
-        self.with_files(|files| files.prefers_short = time >= SLOW_ZEROING);
+    fn end_spare(&self, path: PathBuf, bytes: u64, made: Result<(), DiskError>) {
+        self.file_facts.unfinished_spare_bytes.store(0, Ordering::Relaxed);
         match made {
             Ok(()) => self.with_files(|files| files.add_spare(path, bytes)),
             Err(error) => {
@@ -136,55 +137,61 @@ impl<E: Env> Wal<E> {
 
     /// Fills the file up to `end`. On a disk that other work fills, the zeroes take turns with that work.
     fn write_zeroes(&self, spare: &mut UnfinishedSpare<E>, end: u64) -> std::io::Result<()> {
-        let zeroes = AlignedBuffer::zeroed(PIECE_BYTES_MAX.min(spare.bytes) as usize);
+        // Each piece costs a round trip, so zeroes that have fallen behind catch up with larger ones.
+        let due_bytes = end - spare.zeroed_bytes;
+        let piece_bytes =
+            whole_pieces(due_bytes / PIECES_IN_A_TURN).clamp(PIECE_BYTES, PIECE_BYTES_MAX);
+        let zeroes = AlignedBuffer::zeroed(piece_bytes.min(due_bytes) as usize);
         while spare.zeroed_bytes < end {
             let now = self.env.now();
             let is_shared = self.scheduler.is_limiting(now);
             let limit = if is_shared { self.scheduler.piece_bytes(now) } else { None };
-            let len = limit.unwrap_or(u64::MAX).min(PIECE_BYTES_MAX).min(end - spare.zeroed_bytes);
+            let len = limit.unwrap_or(u64::MAX).min(piece_bytes).min(end - spare.zeroed_bytes);
             let write = || spare.file.write_all_at(&zeroes[..len as usize], spare.zeroed_bytes);
             if is_shared { self.scheduler.run(now, len, write) } else { write() }?;
             spare.zeroed_bytes += len;
-            self.note_zeroes(now, len);
+            self.large_steps.lock().bandwidth.note_zeroes(now, self.env.now(), len);
         }
         Ok(())
     }
-
-    fn note_zeroes(&self, began: MonoTime, bytes: u64) {
-        if self.flush == FlushMode::Wal {
-            self.large_steps.lock().bandwidth.note_zeroes(began, self.env.now(), bytes);
-        }
-    }
 }
 
-/// How many zeroes a file of `bytes` should have, in whole pieces. It is complete after [`ZEROING_TIME_MAX`], or when the log has
-/// used three quarters of its `room_bytes`.
-fn due_bytes(bytes: u64, elapsed: Duration, used_bytes: u64, room_bytes: u64) -> u64 {
-    let by_room = used_bytes as f64 / (0.75 * room_bytes.max(1) as f64);
-    let share = by_room.max(elapsed.div_duration_f64(ZEROING_TIME_MAX));
-    if share >= 1.0 {
-        return bytes;
-    }
-    let piece = (bytes / PIECES_MIN).next_multiple_of(ALIGNMENT).clamp(ALIGNMENT, PIECE_BYTES_MAX);
-    (bytes as f64 * share) as u64 / piece * piece
+fn whole_pieces(bytes: u64) -> u64 {
+    bytes / PIECE_BYTES * PIECE_BYTES
 }
 
-const PIECE_BYTES_MAX: u64 = 1 << 20;
-const PIECES_MIN: u64 = 4;
-const SLOW_ZEROING: Duration = Duration::from_millis(250);
-const ZEROING_TIME_MAX: Duration = Duration::from_secs(3);
+const PIECE_BYTES: u64 = 1 << 20;
+const PIECE_BYTES_MAX: u64 = 8 << 20;
+const PIECES_IN_A_TURN: u64 = 3;
+/// A spare is begun when half of a file is left, so zeroes at this multiple of the log's rate are ready in time.
+const LEAD_FACTOR: u64 = 3;
+/// The log and its zeroes together use at most this share of the disk's rate.
+const DISK_SHARE: f64 = 0.75;
+/// A larger burst would use up a cloud volume's allowance, on which the flusher's next pass depends.
+const SAVED_SECONDS_MAX: f64 = 0.06;
+/// A short pause of a heavy load lets no zeroes in.
+const DEBT_SECONDS_MAX: f64 = 0.5;
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
-    fn the_zeroes_stay_ahead_of_the_log_and_end_without_it() {
-        // Each row: milliseconds, the used MiB of 32, and the expected MiB of 64.
-        let table = [(0, 0, 0), (10, 6, 16), (10, 24, 64), (1_500, 6, 32), (3_000, 0, 64)];
-        for (ms, used, expected) in table {
-            let due = due_bytes(64 << 20, Duration::from_millis(ms), used << 20, 32 << 20);
-            assert_eq!(due, expected << 20, "after {ms} ms and {used} MiB");
+    fn the_zeroes_get_what_two_writes_leave_of_the_disk() {
+        // Each row: the MB/s of the log and of the disk, and the MB of zeroes in ten seconds.
+        let table = [(0, 120, 900), (20, 120, 500), (45, 120, 0), (55, 120, 0), (55, 240, 700)];
+        for (load, disk, expected) in table {
+            let mut budget = ZeroingBudget::default();
+            let mut zeroes = 0;
+            for tick in 1..=200 {
+                let now = MonoTime::default() + Duration::from_millis(50 * tick);
+                let bytes = budget.update(now, tick * load * 50_000, disk * 1_000_000);
+                budget.spend(bytes);
+                zeroes += bytes;
+            }
+            assert_eq!(zeroes.div_ceil(1_000_000), expected, "{load} of {disk} MB/s");
         }
     }
 }

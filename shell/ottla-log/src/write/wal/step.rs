@@ -156,24 +156,27 @@ impl<E: Env> Wal<E> {
     ) -> Option<WriteOutcome> {
         let began = self.env.now();
         let segment_bytes = self.segment_bytes.swap(0, Ordering::Relaxed);
+        let before = (files.wants_spare(), files.used_bytes());
         let written = files.write(group, start_lsn);
         let now = self.env.now();
         let time = now.since(began);
         self.pace.note(time.as_nanos(), group.len());
         if self.flush == FlushMode::Wal && written.is_ok() {
-            let latency = self.scheduler.note_write(now, time);
+            let mut latency = self.scheduler.note_write(now, time);
             let bytes = group.len() as u64;
             let has_background_io = self.scheduler.has_background_io(now);
             let write = LogWrite { began, bytes, segment_bytes, has_background_io };
             let bandwidth = &mut self.large_steps.lock().bandwidth;
-            if let zeroed_bytes @ 1.. = files.take_zeroed_bytes() {
-                bandwidth.note_zeroes(began, now, zeroed_bytes);
+            if files.lacks_zeroes() {
+                // The write has also waited for the journal's blocks and for its commit record.
+                latency *= 3;
+                bandwidth.note_zeroes(began, now, 0);
             }
             bandwidth.note_write(now, write, latency);
         }
         self.note_files(files);
-        if files.wants_spare() {
-            // Wake the flusher, which prepares the next file.
+        if files.wants_spare() && before != (true, files.used_bytes()) {
+            // Wake the flusher once for each file. It prepares the next one, or frees some by a checkpoint.
             self.flush_wanted.notify_one();
         }
         match written {

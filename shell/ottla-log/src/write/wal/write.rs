@@ -54,11 +54,9 @@ pub(super) struct WriterSignals {
 #[derive(Default)]
 pub(super) struct FileFacts {
     pub(super) total_bytes: AtomicU64,
+    pub(super) unfinished_spare_bytes: AtomicU64,
     pub(super) written_bytes: AtomicU64,
     pub(super) wants_spare: AtomicBool,
-    pub(super) wants_recycling: AtomicBool,
-    /// How long the zeroes of the last spare file have waited for the disk.
-    pub(super) zeroing_ms: AtomicU64,
 }
 
 impl<E: Env> Wal<E> {
@@ -280,7 +278,6 @@ impl<E: Env> Wal<E> {
         self.file_facts.total_bytes.store(files.total_bytes(), Ordering::Relaxed);
         self.file_facts.written_bytes.store(files.written_bytes(), Ordering::Relaxed);
         self.file_facts.wants_spare.store(files.wants_spare(), Ordering::Release);
-        self.file_facts.wants_recycling.store(files.wants_recycling(), Ordering::Release);
     }
 
     /// Waits until all entries below `lsn` are durable (`flush=wal`) or written (`flush=none`). It does not start the write: call

@@ -52,7 +52,7 @@ fn with_gap() -> SimDisk {
 }
 
 /// A node whose compacted log has the keys `keys`, in records of 300 bytes.
-fn with_keys(keys: impl Iterator<Item = u8>) -> Node {
+pub(super) fn with_keys(keys: impl Iterator<Item = u8>) -> Node {
     let node = Node::start(&SimDisk::new(1));
     node.dirs.main().create_partition(&id("t", 1, 0), compacted()).unwrap();
     keys.for_each(|key| put(&node, key));
@@ -62,7 +62,12 @@ fn with_keys(keys: impl Iterator<Item = u8>) -> Node {
 fn put(node: &Node, key: u8) {
     let epoch = node.log().leader_epoch().unwrap_or(0);
     let record = keyed(BatchOptions::default(), &[(key, Some(&[key; 300]))]);
-    let appended = node.log().append(record, &AppendOptions::client(epoch, 1)).unwrap();
+    let appended = loop {
+        match node.log().append(record.clone(), &AppendOptions::client(epoch, 1)) {
+            Err(AppendError::Busy) => node.sim.block_on(node.dirs.main().wait_for_space()),
+            appended => break appended.unwrap(),
+        }
+    };
     node.sim.block_on(node.dirs.main().wait_durable(appended.lsn)).unwrap();
 }
 

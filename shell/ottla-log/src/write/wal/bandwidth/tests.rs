@@ -126,19 +126,6 @@ fn two_writes_return_after_a_backlog_has_drained() {
 }
 
 #[test]
-fn the_zeroes_of_a_new_log_tell_a_quicker_volume_from_the_cheapest() {
-    let exceeds = |disk: u64| {
-        let mut model = Model { burst_steps: 5, saved_bytes: disk * 100_000, ..Model::growing() };
-        let mut watch = BandwidthWatch::default();
-        for step in 0..100 {
-            model.step(&mut watch, MonoTime::default() + step * STEP, 80 * 20_000, disk * 20_000);
-        }
-        watch.exceeds_cheap_volume()
-    };
-    assert_eq!([131, 183, 262].map(exceeds), [false, true, true]);
-}
-
-#[test]
 fn two_writes_return_within_a_second_after_a_stall() {
     assert_eq!(changes(&[(10, 40, 130), (1, 40, 30), (60, 40, 130)]), [10, 11]);
     assert_eq!(changes(&[(10, 70, 260), (1, 70, 30), (60, 70, 260)]), [10, 11]);

@@ -2,10 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_env::buffer::AlignedBuffer;
 use ottla_env::sim::{Call, DiskFault, Errno, LossPlan, SimDisk};
 use ottla_env::{Disk, FileKind};
 
 use super::{WalFiles, allocate};
+use crate::error::DiskError;
 use crate::options::FlushMode;
 use crate::write::wal::newest::list_notes;
 
@@ -38,7 +40,7 @@ fn files_grow_with_the_load() {
         files.write(&[1; PAGE], page * 4000).unwrap();
         if files.wants_spare() {
             let (spare, bytes) = files.spare();
-            allocate(&disk, &spare, bytes, FlushMode::Wal).unwrap();
+            allocate(&disk, &spare, bytes, true).unwrap();
             files.add_spare(spare, bytes);
             made.push(bytes);
         }
@@ -82,7 +84,7 @@ fn files_of_an_earlier_wal_epoch_are_recycled() {
     let lengths = [SHORT, FILE, 2 * FILE, SHORT - PAGE as u64, SHORT + 64];
     let made = lengths.iter().enumerate().map(|(at, length)| {
         let path = PathBuf::from("/wal").join(super::file_name(at as u64));
-        allocate(&disk, &path, *length, FlushMode::Wal).unwrap();
+        allocate(&disk, &path, *length, true).unwrap();
         path
     });
     files.adopt(made.collect()).unwrap();
@@ -100,7 +102,7 @@ fn a_file_in_use_never_counts_as_free() {
         let mut files = new(&disk);
         let made = lengths.iter().zip([9_000, 5]).map(|(length, lsn)| {
             let path = PathBuf::from("/wal").join(super::file_name(lsn));
-            allocate(&disk, &path, *length, FlushMode::Wal).unwrap();
+            allocate(&disk, &path, *length, true).unwrap();
             path
         });
         files.adopt(made.collect()).unwrap();
@@ -134,44 +136,110 @@ fn the_marker_is_removed_with_the_last_file() {
     assert_eq!(noted(&disk), [SHORT]);
 }
 
-#[test]
-fn a_write_waits_only_for_a_short_file_while_a_spare_is_prepared() {
-    let disk = SimDisk::new(1);
-    let mut files = new(&disk);
-    files.prefers_short = true;
-    (0..=SHORT / PAGE as u64).for_each(|page| files.write(&[1; PAGE], page * 4000).unwrap());
-    assert_eq!(sizes(&disk), [SHORT, SHORT]);
-}
-
-#[test]
-fn early_checkpoints_end_the_growth_and_come_once_in_two_files() {
-    let disk = SimDisk::new(1);
-    let mut files = new(&disk);
-    let mut checkpoints = 0;
-    for page in 0..FILE / PAGE as u64 * 12 {
-        files.write(&[1; PAGE], page * 4000).unwrap();
-        if files.wants_recycling() {
-            checkpoints += 1;
-            files.recycle((page + 1) * 4000).unwrap();
-        }
+/// A synced log whose second file is only reserved, and has one page of entries. Returns the position of the next write too.
+fn outrun(disk: &SimDisk) -> (WalFiles<SimDisk>, u64) {
+    disk.create_dir_all(Path::new("/wal")).unwrap();
+    let mut files = WalFiles::new(disk.clone(), Path::new("/wal"), FlushMode::Wal, FILE, 4);
+    let pages = SHORT / PAGE as u64;
+    for page in 0..=pages {
+        write_page(&mut files, page * 4000).unwrap();
+        assert_eq!(files.lacks_zeroes(), page == pages);
     }
-    assert_eq!(files.total_bytes(), 3 * FILE);
-    assert!((4..=8).contains(&checkpoints), "{checkpoints} checkpoints");
+    (files, (pages + 1) * 4000)
+}
+
+fn write_page(files: &mut WalFiles<SimDisk>, lsn: u64) -> Result<(), DiskError> {
+    files.write(&AlignedBuffer::zeroed(PAGE), lsn)
+}
+
+fn add_spare(disk: &SimDisk, files: &mut WalFiles<SimDisk>) {
+    assert!(files.wants_spare());
+    let (spare, bytes) = files.spare();
+    allocate(disk, &spare, bytes, true).unwrap();
+    files.add_spare(spare, bytes);
+    assert!(!files.wants_spare());
 }
 
 #[test]
-fn a_log_that_outruns_its_checkpoints_stops_making_files() {
+fn a_spare_replaces_a_file_without_zeroes() {
     let disk = SimDisk::new(1);
-    let mut files = new(&disk);
-    files.prefers_short = true;
-    let mut pages = 0..;
-    // The log gets four files of entries between two checkpoints, and no spare file.
-    let zeroes = [(); 12].map(|()| {
-        for page in pages.by_ref().take(4 * FILE as usize / PAGE) {
-            files.write(&[1; PAGE], page * 4000).unwrap();
-        }
-        files.recycle(u64::MAX).unwrap();
-        files.take_zeroed_bytes()
+    let (mut files, lsn) = outrun(&disk);
+    add_spare(&disk, &mut files);
+    write_page(&mut files, lsn).unwrap();
+    assert!(!files.lacks_zeroes() && !files.wants_spare());
+    files.recycle(lsn).unwrap();
+    assert_eq!(sizes(&disk), [FILE], "the replaced file is not used again");
+}
+
+#[test]
+fn large_writes_fill_a_file_without_zeroes_so_that_it_is_recycled() {
+    let disk = SimDisk::new(1);
+    let (mut files, mut lsn) = outrun(&disk);
+    let mut write_pages = |files: &mut WalFiles<SimDisk>, pages: usize| {
+        files.write(&AlignedBuffer::zeroed(pages * PAGE), lsn).unwrap();
+        lsn += pages as u64 * 4000;
+    };
+    write_pages(&mut files, 32);
+    add_spare(&disk, &mut files);
+    while files.lacks_zeroes() {
+        write_pages(&mut files, 9);
+    }
+    files.recycle(lsn).unwrap();
+    assert_eq!(sizes(&disk), [4 * SHORT, FILE]);
+}
+
+/// Goal: after a restart, no light load stays in a file that lacks zeroes. Recovery has read the files into the page cache.
+#[test]
+#[cfg(target_os = "linux")]
+#[allow(clippy::disallowed_methods)]
+fn only_written_files_are_adopted_from_a_real_disk() {
+    use ottla_env::{File, OpenOptions};
+
+    let disk = ottla_env::os::OsDisk;
+    let folder = std::env::temp_dir().join(format!("ottla-adopt-{}", std::process::id()));
+    disk.create_dir_all(&folder).unwrap();
+    let paths = [FILE, FILE / 2, FILE - PAGE as u64].map(|written| {
+        let path = folder.join(super::file_name(written));
+        allocate(&disk, &path, FILE, false).unwrap();
+        let file = disk.open(&path, &OpenOptions::read_write()).unwrap();
+        file.write_all_at(&vec![1; written as usize], 0).unwrap();
+        file.sync_all().unwrap();
+        disk.read_file(&path, FILE).unwrap();
+        path
     });
-    assert_eq!(zeroes[3..], [0; 9], "{zeroes:?}");
+    WalFiles::new(disk, &folder, FlushMode::Wal, FILE, 4).adopt(paths.to_vec()).unwrap();
+    let kept = paths.map(|path| disk.try_exists(&path).unwrap());
+    disk.remove_dir_all(&folder).unwrap();
+    assert_eq!(kept, [true, false, true]);
+}
+
+#[test]
+fn a_failed_write_is_repeated_in_the_replaced_file() {
+    let disk = SimDisk::new(1);
+    let (mut files, lsn) = outrun(&disk);
+    disk.plan(DiskFault::new(Errno::NoSpace).on(&[Call::Write]).times(1));
+    write_page(&mut files, lsn).unwrap_err();
+    add_spare(&disk, &mut files);
+    write_page(&mut files, lsn).unwrap();
+    assert!(files.lacks_zeroes());
+    write_page(&mut files, lsn + 4000).unwrap();
+    assert!(!files.lacks_zeroes());
+}
+
+#[test]
+fn a_log_that_gets_no_spare_lives_on_the_files_that_it_has_filled() {
+    let disk = SimDisk::new(1);
+    let (mut files, mut lsn) = outrun(&disk);
+    // The log gets three files of entries between two checkpoints.
+    let slow_writes = [(); 6].map(|()| {
+        let mut slow_writes = 0;
+        for _ in 0..3 * FILE as usize / PAGE {
+            write_page(&mut files, lsn).unwrap();
+            lsn += 4000;
+            slow_writes += u32::from(files.lacks_zeroes());
+        }
+        files.recycle(lsn).unwrap();
+        slow_writes
+    });
+    assert!(slow_writes[0] > 0 && slow_writes[3..] == [0; 3], "{slow_writes:?}");
 }
