@@ -41,7 +41,7 @@ use crate::upkeep::removal::{free_space, remove_deleted_folders};
 use crate::volume::Volume;
 use crate::write::checkpoint::{Builder, CheckpointHeader, FILE_NAME};
 use crate::write::space::{Needs, Space};
-use crate::write::wal::{UnfinishedSpare, WalEpochId, ZeroingBudget};
+use crate::write::wal::{UnfinishedSpare, WalEpochId};
 
 /// Longest pause between two checks for work.
 const TICK: Duration = Duration::from_secs(1);
@@ -75,7 +75,6 @@ pub(crate) struct Flusher<E: Env> {
     epoch_id: WalEpochId,
     space: Space,
     spare: Option<UnfinishedSpare<E>>,
-    zeroing_budget: ZeroingBudget,
     /// Changed files and folders that belong to no partition, and that the next checkpoint must sync.
     written: Unsynced,
     /// Partitions with batches in memory.
@@ -129,7 +128,6 @@ impl<E: Env> Flusher<E> {
             has_expired_files: false,
             space,
             spare: None,
-            zeroing_budget: ZeroingBudget::default(),
             volume,
             registry,
             epoch_id,

@@ -31,6 +31,7 @@ mod waiters;
 mod workers;
 mod write;
 mod writeback;
+mod zeroing_pace;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -80,7 +81,7 @@ pub(crate) use ottla_format::wal::found::groups;
 pub(crate) use ottla_format::wal::found::{FoundGroup, WalFile};
 pub(crate) use run::{DirectAppendResult, RunMark, Staged};
 pub(crate) use scan::{files as scan_files, read, read_payloads};
-pub(crate) use spare::{UnfinishedSpare, ZeroingBudget};
+pub(crate) use spare::UnfinishedSpare;
 pub(crate) use staging::{Author, EntryPayload, RetainedPayload, StagedEntry, Urgency};
 pub(crate) use writeback::WritebackMark;
 

@@ -16,8 +16,8 @@ impl<E: Env> Flusher<E> {
         if self.spare.is_none() && self.volume.wal.wants_spare() && !self.space.is_short() {
             self.spare = self.wait_for_disk(|volume| volume.wal.begin_spare()).await;
         }
-        let Some(spare) = &self.spare else { return };
-        let bytes = self.volume.wal.due_zeroes(spare, &mut self.zeroing_budget);
+        let Some(spare) = &mut self.spare else { return };
+        let bytes = self.volume.wal.due_zeroes(spare);
         if bytes == 0 {
             return;
         }

@@ -1,21 +1,18 @@
 //! Prepares the next file of the write-ahead log in the background.
 //!
 //! A synced write to space that is only reserved must wait for the file system's journal, which doubles its latency. So a new file
-//! is filled with zeroes first. But those are a third write of each byte, and a load that a cloud volume bears twice would queue
-//! up behind them. So once the disk has shown its limit, the zeroes get only the bandwidth that the log leaves unused. A heavy load
-//! leaves none, and fills reserved files with its entries instead. It pays with the journal's latency, once for each file.
-//!
-//! Until the disk has been full, its rate is unknown, and the zeroes also keep ahead of the log. Otherwise a quick volume would be
-//! taken for the cheapest one, and its load would pay that price for nothing.
+//! is filled with zeroes first, at the pace of `zeroing_pace.rs`. A load that outruns them fills reserved files with its entries
+//! instead. It pays with the journal's latency, once for each file.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use ottla_env::buffer::AlignedBuffer;
-use ottla_env::{Disk, Env, File, MonoTime};
+use ottla_env::{Disk, Env, File};
 
 use super::Wal;
 use super::files::{allocate, create};
+use super::zeroing_pace::{PIECE_BYTES, ZeroingFacts, ZeroingPace, whole_pieces};
 use crate::error::DiskError;
 use crate::options::FlushMode;
 
@@ -25,32 +22,7 @@ pub(crate) struct UnfinishedSpare<E: Env> {
     path: PathBuf,
     bytes: u64,
     zeroed_bytes: u64,
-    /// The bytes that the log had written when this file was begun.
-    log_bytes: u64,
-}
-
-/// A token bucket for zeroes. It fills at a share of the disk's rate, and both writes of the log's entries draw on it too.
-#[derive(Debug, Default)]
-pub(crate) struct ZeroingBudget {
-    bytes: f64,
-    updated_at: MonoTime,
-    log_bytes: u64,
-}
-
-impl ZeroingBudget {
-    /// Returns how many zeroes may be written `now`. The log has written `log_bytes` since its start.
-    fn update(&mut self, now: MonoTime, log_bytes: u64, disk_rate: u64) -> u64 {
-        let seconds = now.since(std::mem::replace(&mut self.updated_at, now)).as_secs_f64();
-        let logged = log_bytes.saturating_sub(std::mem::replace(&mut self.log_bytes, log_bytes));
-        let rate = DISK_SHARE * disk_rate as f64;
-        self.bytes += rate * seconds - 2.0 * logged as f64;
-        self.bytes = self.bytes.clamp(-rate * DEBT_SECONDS_MAX, rate * SAVED_SECONDS_MAX);
-        self.bytes as u64
-    }
-
-    fn spend(&mut self, bytes: u64) {
-        self.bytes -= bytes as f64;
-    }
+    pace: ZeroingPace,
 }
 
 impl<E: Env> Wal<E> {
@@ -59,21 +31,19 @@ impl<E: Env> Wal<E> {
         self.file_facts.wants_spare.load(Ordering::Acquire)
     }
 
-    /// The number of zeroes that `spare` should get now.
-    pub(crate) fn due_zeroes(&self, spare: &UnfinishedSpare<E>, budget: &mut ZeroingBudget) -> u64 {
-        let log_bytes = self.file_facts.written_bytes.load(Ordering::Relaxed);
-        let (disk_rate, has_been_scarce) = {
-            let bandwidth = &self.large_steps.lock().bandwidth;
-            (bandwidth.assumed_rate(), bandwidth.has_been_scarce())
-        };
-        let mut bytes = budget.update(self.env.now(), log_bytes, disk_rate);
-        if !has_been_scarce {
-            let ahead = LEAD_FACTOR * log_bytes.saturating_sub(spare.log_bytes);
-            bytes = bytes.max(ahead.saturating_sub(spare.zeroed_bytes));
+    /// The number of zeroes that `spare` should get now. The caller must write them.
+    pub(crate) fn due_zeroes(&self, spare: &mut UnfinishedSpare<E>) -> u64 {
+        spare.pace.take(self.zeroing_facts()).min(spare.bytes - spare.zeroed_bytes)
+    }
+
+    fn zeroing_facts(&self) -> ZeroingFacts {
+        let bandwidth = &self.large_steps.lock().bandwidth;
+        ZeroingFacts {
+            now: self.env.now(),
+            log_bytes: self.file_facts.written_bytes.load(Ordering::Relaxed),
+            disk_rate: bandwidth.assumed_rate(),
+            has_been_full: bandwidth.has_been_scarce(),
         }
-        let bytes = whole_pieces(bytes).min(spare.bytes - spare.zeroed_bytes);
-        budget.spend(bytes);
-        bytes
     }
 
     /// Makes the next file ahead of time. Returns the file if the caller must still fill it. Ignores a full disk: the write that
@@ -86,8 +56,8 @@ impl<E: Env> Wal<E> {
             FlushMode::Wal => match create(disk, &path, true, |file| file.reserve(bytes)) {
                 Ok(file) => {
                     self.file_facts.unfinished_spare_bytes.store(bytes, Ordering::Relaxed);
-                    let log_bytes = self.file_facts.written_bytes.load(Ordering::Relaxed);
-                    return Some(UnfinishedSpare { file, path, bytes, zeroed_bytes: 0, log_bytes });
+                    let pace = ZeroingPace::new(self.zeroing_facts());
+                    return Some(UnfinishedSpare { file, path, bytes, zeroed_bytes: 0, pace });
                 }
                 Err(error) => Err(error),
             },
@@ -156,42 +126,5 @@ impl<E: Env> Wal<E> {
     }
 }
 
-fn whole_pieces(bytes: u64) -> u64 {
-    bytes / PIECE_BYTES * PIECE_BYTES
-}
-
-const PIECE_BYTES: u64 = 1 << 20;
 const PIECE_BYTES_MAX: u64 = 8 << 20;
 const PIECES_IN_A_TURN: u64 = 3;
-/// A spare is begun when half of a file is left, so zeroes at this multiple of the log's rate are ready in time.
-const LEAD_FACTOR: u64 = 3;
-/// The log and its zeroes together use at most this share of the disk's rate.
-const DISK_SHARE: f64 = 0.75;
-/// A larger burst would use up a cloud volume's allowance, on which the flusher's next pass depends.
-const SAVED_SECONDS_MAX: f64 = 0.06;
-/// A short pause of a heavy load lets no zeroes in.
-const DEBT_SECONDS_MAX: f64 = 0.5;
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn the_zeroes_get_what_two_writes_leave_of_the_disk() {
-        // Each row: the MB/s of the log and of the disk, and the MB of zeroes in ten seconds.
-        let table = [(0, 120, 900), (20, 120, 500), (45, 120, 0), (55, 120, 0), (55, 240, 700)];
-        for (load, disk, expected) in table {
-            let mut budget = ZeroingBudget::default();
-            let mut zeroes = 0;
-            for tick in 1..=200 {
-                let now = MonoTime::default() + Duration::from_millis(50 * tick);
-                let bytes = budget.update(now, tick * load * 50_000, disk * 1_000_000);
-                budget.spend(bytes);
-                zeroes += bytes;
-            }
-            assert_eq!(zeroes.div_ceil(1_000_000), expected, "{load} of {disk} MB/s");
-        }
-    }
-}
