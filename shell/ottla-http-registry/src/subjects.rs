@@ -82,7 +82,13 @@ pub(super) async fn check(call: SchemaCall) -> HttpResult<HttpResponse> {
     let draft = call.draft(&call.subject())?;
     let with = (!call.http.parameter("version").is_empty()).then(|| choice(&call)).transpose()?;
     let asking = call.read(|registry, subject| {
-        registry.incompatibilities(subject, &draft, with, call.flag("normalize"))
+        match registry.incompatibilities(subject, &draft, with, call.flag("normalize")) {
+            // Confluent's registry gives this reason in the same way as the others, if the caller wants reasons.
+            Err(error) if error.code == RegistryCode::InvalidSchema && call.flag("verbose") => {
+                Ok(vec![error.message])
+            }
+            checked => checked,
+        }
     });
     let messages = asking.await?;
     let mut answer = json!({"is_compatible": messages.is_empty()});

@@ -1,5 +1,6 @@
 //! Files that a schema may import without a reference, because Confluent's serializers do not register them.
 
+use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::FileDescriptorProto;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
@@ -19,6 +20,29 @@ pub(super) fn builtin_file(name: &str) -> Option<FileDescriptorProto> {
         );
         File::from_source(name, &text).ok().map(Into::into)
     })
+}
+
+pub(super) const CONFLUENT_META: &str = "confluent/meta.proto";
+
+/// A copy of the pool that knows Confluent's options, unless one of its files has their names or numbers.
+pub(super) fn with_confluent_meta(pool: &DescriptorPool) -> DescriptorPool {
+    let mut pool = pool.clone();
+    // The pool panics at an extension whose number is taken.
+    let is_taken = pool.all_extensions().any(|one| {
+        one.number() == 1088 && one.containing_message().package_name() == "google.protobuf"
+    });
+    if is_taken {
+        return pool;
+    }
+    for name in ["google/protobuf/descriptor.proto", CONFLUENT_META] {
+        if pool.get_file_by_name(name).is_none()
+            && let Some(file) = builtin_file(name)
+        {
+            let file = FileDescriptorProto { source_code_info: None, ..file };
+            let _own_definitions_stay = pool.add_file_descriptor_proto(file);
+        }
+    }
+    pool
 }
 
 /// Returns the `.proto` declarations of a built-in file. Their names and field numbers must not change, because they are part of

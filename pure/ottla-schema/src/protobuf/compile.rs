@@ -12,7 +12,9 @@ use protox::file::File;
 
 use super::bounds::{check_bounds, each_option_list};
 use super::builtin::{builtin_file, well_known_file};
+use super::custom_options::encode_with_options;
 use super::editions::{self, is_map_entry};
+use super::option_lists::expand_lists;
 use super::print::print_file;
 use super::serialized::{descriptor_bytes, text_of_descriptor};
 use super::spelling::{drop_usual_json_names, normalize, shorten_maps};
@@ -25,6 +27,8 @@ pub(crate) struct ProtobufSchema {
     /// The full names of the fields with implicit presence, in files that were converted to proto2 for the descriptor pool.
     implicit: BTreeSet<String>,
     is_from_descriptor: bool,
+    /// False if `resolved` was compiled without custom options, because one of them does not resolve.
+    has_custom_options: bool,
 }
 
 impl ProtobufSchema {
@@ -44,7 +48,10 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn serialized(&self) -> String {
-        let mut bytes = self.resolved.encode_to_vec();
+        let mut bytes = match self.has_custom_options {
+            true => self.resolved.encode_to_vec(),
+            false => encode_with_options(&self.resolved, &self.written),
+        };
         if self.written.syntax() == "proto3"
             && self.resolved.file_descriptor_proto().syntax() != "proto3"
         {
@@ -125,7 +132,13 @@ impl ProtobufSchema {
         let resolved = pool
             .get_file_by_name(&name)
             .ok_or_else(|| SchemaError::new("the file did not compile"))?;
-        Ok(Self { written, resolved, implicit, is_from_descriptor })
+        Ok(Self {
+            written,
+            resolved,
+            implicit,
+            is_from_descriptor,
+            has_custom_options: custom_options,
+        })
     }
 }
 
@@ -160,7 +173,11 @@ impl ProtoFiles {
         };
         let text = printed.as_deref().unwrap_or(text);
         let (edition, rewritten) = editions::as_proto3(text)?.unzip();
-        let parsed = File::from_source(name, rewritten.as_deref().unwrap_or(text));
+        let source = rewritten.as_deref().unwrap_or(text);
+        let parsed = File::from_source(name, source).or_else(|error| match expand_lists(source) {
+            Some(expanded) => File::from_source(name, &expanded),
+            None => Err(error),
+        });
         let mut written: FileDescriptorProto = parsed.map_err(|error| syntax_error(&error))?.into();
         let lines = written.source_code_info.take().filter(|_| text.len() <= MAX_BYTES_FOR_LINES);
         edition.into_iter().for_each(|edition| editions::restore(&mut written, edition));

@@ -206,7 +206,7 @@ fn part_json_names(message: &mut DescriptorProto) {
 }
 
 /// Splits a text into words, strings and single punctuation characters, each with its byte offset.
-fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> + Clone {
+pub(super) fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> + Clone {
     let bytes = text.as_bytes();
     let mut at = 0;
     std::iter::from_fn(move || {

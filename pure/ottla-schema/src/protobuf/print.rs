@@ -243,13 +243,16 @@ fn field_options(field: &FieldDescriptorProto) -> Vec<String> {
 }
 
 pub(super) fn option_text(option: &UninterpretedOption) -> String {
-    let value = (option.identifier_value.clone())
+    format!("{} = {}", option_name(option), option_value(option))
+}
+
+pub(super) fn option_value(option: &UninterpretedOption) -> String {
+    (option.identifier_value.clone())
         .or(option.positive_int_value.map(|number| number.to_string()))
         .or(option.negative_int_value.map(|number| number.to_string()))
         .or(option.double_value.map(|number| format!("{number:?}")))
         .or(option.string_value.as_deref().map(quoted))
-        .unwrap_or_else(|| format!("{{ {} }}", option.aggregate_value()));
-    format!("{} = {value}", option_name(option))
+        .unwrap_or_else(|| format!("{{ {} }}", option.aggregate_value()))
 }
 
 pub(super) fn option_name(option: &UninterpretedOption) -> String {

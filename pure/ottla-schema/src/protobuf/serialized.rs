@@ -10,6 +10,7 @@ use prost_reflect::prost_types::{FileDescriptorProto, UninterpretedOption};
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value};
 
 use super::bounds::{check_bounds, each_option_list};
+use super::builtin::with_confluent_meta;
 use super::print::{print_file, quoted};
 use super::spelling::drop_usual_json_names;
 use crate::error::SchemaError;
@@ -51,11 +52,14 @@ pub(super) fn text_of_descriptor(
     {
         pool = imports.clone();
     }
-    let mut file = DynamicMessage::decode(
-        pool.get_message_by_name(built_in.full_name()).unwrap_or(built_in),
-        bytes,
-    )
-    .map_err(invalid)?;
+    let decode = |pool: &DescriptorPool| {
+        let kind = pool.get_message_by_name(built_in.full_name());
+        DynamicMessage::decode(kind.unwrap_or_else(|| built_in.clone()), bytes)
+    };
+    // Confluent's options count without their import too.
+    let may_have_meta = bytes.windows(META_KEY.len()).any(|key| key == META_KEY);
+    let with_meta = may_have_meta.then(|| decode(&with_confluent_meta(&pool)).ok()).flatten();
+    let mut file = with_meta.map_or_else(|| decode(&pool), Ok).map_err(invalid)?;
     spell_options(&mut file)?;
     let edition = file.get_field_by_name("edition").and_then(|value| value.as_enum_number());
     let mut file: FileDescriptorProto = file.transcode_to().map_err(invalid)?;
@@ -149,3 +153,6 @@ fn invalid(cause: impl std::fmt::Display) -> SchemaError {
         "the schema is neither .proto text nor a valid FileDescriptorProto in base64: {cause}"
     ))
 }
+
+/// The wire tag of a message in field 1088, which is the number of Confluent's options.
+const META_KEY: [u8; 2] = [0x82, 0x44];

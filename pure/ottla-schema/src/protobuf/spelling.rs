@@ -8,6 +8,7 @@ use prost_reflect::prost_types::{
 };
 
 use super::bounds::each_option_list;
+use super::confluent_meta::join_meta;
 use super::print::{last_name, option_name};
 
 /// Gives every type its full name, and sorts fields, values, options and reservations.
@@ -20,6 +21,7 @@ pub(super) fn normalize(file: &mut FileDescriptorProto, resolved: &FileDescripto
     }
     normalize_fields(&mut file.extension, &resolved.extension);
     normalize_types(&mut file.message_type, &mut file.enum_type, &resolved.message_type);
+    each_option_list(file, &mut join_meta);
     each_option_list(file, &mut |options| options.sort_by_cached_key(option_name));
     drop_usual_json_names(file);
     file.message_type.iter_mut().for_each(shorten_maps);

@@ -36,7 +36,7 @@ impl Registry {
         let form = usize::from(candidate.is_normalized);
         let similar = move || {
             let versions = self.each_version(subject, deleted).rev();
-            versions.filter(|known| candidate.has_contract_of(&known.schema))
+            versions.filter(|known| candidate.has_contract_of(known))
         };
         let alike = move || similar().filter(|known| candidate.has_references_of(&known.schema));
         let same = alike().filter(|known| known.schema.is_same(own));
@@ -83,19 +83,30 @@ impl SchemaCandidate {
 
     /// Whether a stored schema has the same type, metadata and rules. If the client has sent no metadata or no rules, as
     /// serializers do, any stored ones match.
-    fn has_contract_of(&self, known: &StoredSchema) -> bool {
+    fn has_contract_of(&self, version: &SubjectVersion) -> bool {
         let own = &self.schema;
-        let unversioned = |metadata: &Option<Box<ContractMetadata>>| {
-            let mut metadata = metadata.as_deref().cloned().unwrap_or_default();
-            metadata.properties.remove(VERSION_PROPERTY);
-            metadata
-        };
+        let known = &version.schema;
         own.schema_type == known.schema_type
             && (own.rules.is_none() || own.rules == known.rules)
             && (own.metadata.is_none()
                 || unversioned(&own.metadata) == unversioned(&known.metadata))
-            && own.property(VERSION_PROPERTY).is_none_or(|version| {
-                version == "0" || known.property(VERSION_PROPERTY) == Some(version)
+            && own.property(VERSION_PROPERTY).is_none_or(|wanted| {
+                wanted == "0"
+                    || known
+                        .property(VERSION_PROPERTY)
+                        .map_or_else(|| wanted.parse() == Ok(version.version), |own| own == wanted)
             })
     }
+
+    /// Whether a stored schema has exactly the same metadata and rules, apart from the number of its version.
+    pub(super) fn has_whole_contract_of(&self, known: &StoredSchema) -> bool {
+        self.schema.rules == known.rules
+            && unversioned(&self.schema.metadata) == unversioned(&known.metadata)
+    }
+}
+
+fn unversioned(metadata: &Option<Box<ContractMetadata>>) -> ContractMetadata {
+    let mut metadata = metadata.as_deref().cloned().unwrap_or_default();
+    metadata.properties.remove(VERSION_PROPERTY);
+    metadata
 }

@@ -87,6 +87,13 @@ impl Registry {
         if let Some(reply) = known {
             return Ok(RegistryChange { records: Vec::new(), reply });
         }
+        if !is_import
+            && id.is_none()
+            && let Some(reply) = self.with_same_result(subject, &mut candidate, draft, &settings)
+            && required.is_none_or(|required| required == reply.version)
+        {
+            return Ok(RegistryChange { records: Vec::new(), reply });
+        }
         self.check_writable(subject)?;
         check_import(subject, is_import, id)?;
         let version = self.next_version(subject, version, is_import)?;
@@ -126,6 +133,8 @@ impl Registry {
             candidate.apply(&settings, None);
             self.matches(subject, &candidate, deleted).next()
         });
+        let found =
+            found.or_else(|| self.with_same_result(subject, &mut candidate, draft, &settings));
         found.ok_or_else(|| RegistryCode::NoSchema.because("Schema not found"))
     }
 
@@ -153,6 +162,27 @@ impl Registry {
         let latest = self.each_version(subject, SoftDeleted::Hidden).next_back();
         candidate.inherit(draft, &settings, latest.as_ref(), 0);
         self.objections(subject, (&candidate, draft), &settings, only)
+    }
+
+    /// The version that equals what a registration would store, after it has inherited metadata and rules. Without this check, each
+    /// start of a producer would add that version again. A client that numbers its draft as the next version does want another.
+    fn with_same_result(
+        &self,
+        subject: &Subject,
+        candidate: &mut SchemaCandidate,
+        draft: &SchemaDraft,
+        settings: &SubjectSettings,
+    ) -> Option<SubjectVersion> {
+        let next = self.next_version(subject, None, false).ok()?;
+        let named = draft.metadata.as_ref().and_then(|own| own.properties.get(VERSION_PROPERTY));
+        if named.is_some_and(|named| named.parse() == Ok(next)) {
+            return None;
+        }
+        let latest = self.each_version(subject, SoftDeleted::Hidden).next_back();
+        // The version 0 matches every version.
+        candidate.inherit(draft, settings, latest.as_ref(), 0);
+        let mut found = self.matches(subject, candidate, SoftDeleted::Hidden);
+        found.find(|known| candidate.has_whole_contract_of(&known.schema))
     }
 
     fn candidate(

@@ -8,6 +8,7 @@ use super::*;
 use crate::CompatibilityLevel;
 use crate::framing::frame;
 
+mod contracts;
 mod inherited;
 
 /// A registry and its topic.

@@ -5,4 +5,5 @@ mod avro_oracle;
 mod json;
 mod json_oracle;
 mod protobuf;
+mod protobuf_options;
 mod typed;

@@ -70,8 +70,16 @@ impl SchemaFileCheck {
             }
             latest => latest?,
         };
-        let path = format!("/compatibility/subjects/{}/versions?verbose=true", escaped(subject));
-        Ok(match registry.call(Method::POST, &path, Some(json!(schema))).await? {
+        let path = format!("/compatibility/subjects/{}/versions", escaped(subject));
+        let ask = async |query: &str| {
+            let path = format!("{path}{query}");
+            registry.call::<CompatibilityAnswer>(Method::POST, &path, Some(json!(schema))).await
+        };
+        // Only the question without reasons fails for an invalid schema, which has another exit code than an incompatible one.
+        if ask("").await?.is_compatible {
+            return Ok(Vec::new());
+        }
+        Ok(match ask("?verbose=true").await? {
             CompatibilityAnswer { is_compatible: true, .. } => Vec::new(),
             CompatibilityAnswer { messages, .. } if messages.is_empty() => {
                 vec!["the registry gives no reason".to_owned()]
