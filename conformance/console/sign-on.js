@@ -29,6 +29,7 @@ before(async () => {
   const { jwks_uri } = await (await fetch(`${provider.issuer}/.well-known/openid-configuration`)).json()
   const own = guide
     .replace('https://id.example.com/jwks', jwks_uri)
+    .replace('SCRAM-SHA-512', 'PLAIN')
     .replaceAll('https://id.example.com', provider.issuer)
     .replaceAll('https://kafka.example.com', site)
   settings = {
@@ -92,11 +93,11 @@ test('a login outlasts a restart, returns to its page, has the rights of its gro
   await passProvider(page, provider.issuer, 'ann')
   assert.equal(page.url(), `${site}/console/topics/shop.orders/partitions?page=1`)
   await follow(page, 'Records')
-  for (const text of ['Logged in as ann', 'order 0', 'order 1', 'order 2']) await shows(page, text)
+  for (const text of ['Logged in as sso:ann', 'order 0', 'order 1', 'order 2']) await shows(page, text)
   await picture(page, 'logged-in')
   for (const [name, path, text] of [
-    ['right', 'access/check?user=ann&name=shop.orders', 'Membership in the group ops gives this right.'],
-    ['no-right', 'access/check?user=bob&name=shop.orders', 'Membership in the group ops would give this right.'],
+    ['right', 'access/check?user=sso:ann&name=shop.orders', 'Membership in the group ops gives this right.'],
+    ['no-right', 'access/check?user=sso:bob&name=shop.orders', 'Membership in the group ops would give this right.'],
     ['broker', 'brokers/2', 'data-2'],
     ['broker-settings', 'brokers/2/settings?q=oidc', 'hidden'],
   ]) {
@@ -124,11 +125,10 @@ test('a login outlasts a restart, returns to its page, has the rights of its gro
 test('each person gets in with their rights, or is told why not', async t => {
   await shows(await logIn(t, 'max'), 'order 2')
   const bob = await logIn(t, 'bob')
-  await shows(bob, 'User:bob may not')
+  await shows(bob, 'User:sso:bob may not')
   await shows(bob, 'Log out')
   const admin = await logIn(t, 'admin')
-  await shows(admin, "the name of a node's own user")
-  assert.equal(await sessionOf(admin), undefined)
+  await shows(admin, 'User:sso:admin may not')
   // Keycloak never leaves groups out.
   if (!process.env.KEYCLOAK) await shows(await logIn(t, 'zoe'), '_claim_names')
 })
@@ -175,7 +175,7 @@ test('the commands log in by the device flow, renew the login together, and log 
     'ann',
     await Promise.race([login, until('the command shows a link', () => said.match(/Open (\S+) in/)?.[1])]),
   )
-  assert.equal((await login).stdout, 'work is logged in as ann\n')
+  assert.equal((await login).stdout, 'work is logged in as sso:ann\n')
   const file = join(cluster.dir, 'ottla/logins/work.json')
   const age = () => writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file)), received_ms: 0 }))
   age()
@@ -194,7 +194,7 @@ test('the commands log in by the device flow, renew the login together, and log 
     async () => (await cluster.ottla(['consume', 'audit', '-e'])).match(/.*TOPIC:shop.returns.*/)?.[0],
   )
   const { principal, groups, granted_by } = JSON.parse(line)
-  assert.deepEqual([principal, groups, granted_by], ['User:ann', ['ops'], ['ops']])
+  assert.deepEqual([principal, groups, granted_by], ['User:sso:ann', ['ops'], ['ops']])
   age()
   const copy = readFileSync(file)
   await run(LOG_OUT)
@@ -211,6 +211,13 @@ test('a group cannot be denied, and is a user without --members', async () => {
   )
   assert.doesNotMatch(await cluster.ottla(['acl', 'list']), /DENY/)
   assert.match(await cluster.ottla('acl allow Group:ops --topic x --operation read'.split(' ')), /User:Group:ops/)
+})
+
+test("without the prefix, nobody gets the name of the nodes' user", async t => {
+  for (const node of cluster.nodes) await restart(node, { 'ottla.oauthbearer.name.prefix': '' })
+  const admin = await logIn(t, 'admin')
+  await shows(admin, "the name of a node's own user")
+  assert.equal(await sessionOf(admin), undefined)
 })
 
 test('a copy of a cookie expires', async t => {

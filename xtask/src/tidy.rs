@@ -7,6 +7,7 @@ mod names;
 mod order;
 mod plants;
 mod prose;
+mod settings;
 mod sizes;
 mod weight;
 mod words;
@@ -26,6 +27,9 @@ pub(crate) fn run() -> Result<(), String> {
     faults.extend(prose::check(&rust));
     faults.extend(bindings::check(&rust));
     faults.extend(plants::check(&rust)?);
+    let mut scripts = source::files(&[".py", ".js", ".java", ".sh"])?;
+    scripts.retain(|file| file.path.starts_with("conformance/"));
+    faults.extend(settings::check(&rust, &scripts));
     faults.extend(docs::check()?);
     if let Err(message) = codegen::run(true) {
         faults.push(message);

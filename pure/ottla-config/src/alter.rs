@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::connection_overrides::ConnectionOverrides;
 use crate::definition::{ConfigType, KeyDef, Scope, UpdateMode};
 use crate::group_limits;
 use crate::invalid::Invalid;
@@ -296,6 +297,12 @@ pub fn check_broker(
         verify(Scope::Broker, name, text)
             .map_err(|invalid| AlterRefusal::InvalidRequest(invalid.message))?;
         check_age(name, text)?;
+        if name == ConnectionOverrides::KEY
+            && let Some(entry) = ConnectionOverrides::parse(text).malformed.first()
+        {
+            let message = format!("Invalid entry {entry} in {name}: write ADDRESS:COUNT");
+            return Err(AlterRefusal::InvalidRequest(message));
+        }
     }
     let (mut own, all) = if of_all {
         (config.layers.dynamic_broker().clone(), settings)

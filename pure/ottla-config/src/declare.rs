@@ -2,21 +2,22 @@
 //! a configuration struct.
 
 /// Declares one group of keys, in three sections. The keys in `fields` become typed fields of the group's struct. The keys in
-/// `shared` are defaults of other keys, or are read by name. The keys in `accepted` have no effect, for the given reason.
+/// `shared` are defaults of other keys, or are read by name. The keys in `accepted` have no effect, for the given reason. `for` names
+/// the [`KeyUsage`](crate::KeyUsage) of the group, or of one key.
 macro_rules! keys {
     (
         $(#[doc = $group_doc:literal])+
-        $group:ident in $scope:ident;
+        $group:ident in $scope:ident for $group_usage:ident;
         fields {$(
             $(#[doc = $doc:literal])+
             $field:ident: $type:ty = $default:tt, $check:expr, $name:literal,
-            $update:ident, $importance:ident $($flag:ident)? $(, from $synonyms:expr)?;
+            $update:ident, $importance:ident $($flag:ident)? $(, from $synonyms:expr)? $(, for $usage:ident)?;
         )*}
         shared {$(
             $(#[doc = $shared_doc:literal])+
             $shared_type:ident $shared_name:literal = $shared_default:tt, $shared_check:expr,
             $shared_update:ident, $shared_importance:ident
-            $($shared_flag:ident)? $(, from $shared_synonyms:expr)?;
+            $($shared_flag:ident)? $(, from $shared_synonyms:expr)? $(, for $shared_usage:ident)?;
         )*}
         accepted {$(
             $(#[doc = $accepted_doc:literal])+
@@ -45,6 +46,7 @@ macro_rules! keys {
                     scope: $crate::definition::Scope::$scope,
                     synonyms: synonyms_of!($($synonyms)?),
                     internal: is_internal!($($flag)?),
+                    usage: usage_of!($group_usage $($usage)?),
                     effect: $crate::definition::KeyEffect::InEffect,
                 },)*
                 $($crate::definition::KeyDef {
@@ -58,6 +60,7 @@ macro_rules! keys {
                     scope: $crate::definition::Scope::$scope,
                     synonyms: synonyms_of!($($shared_synonyms)?),
                     internal: is_internal!($($shared_flag)?),
+                    usage: usage_of!($group_usage $($shared_usage)?),
                     effect: $crate::definition::KeyEffect::InEffect,
                 },)*
                 $($crate::definition::KeyDef {
@@ -71,6 +74,7 @@ macro_rules! keys {
                     scope: $crate::definition::Scope::$scope,
                     synonyms: synonyms_of!($($accepted_synonyms)?),
                     internal: is_internal!($($accepted_flag)?),
+                    usage: usage_of!($group_usage),
                     effect: $crate::definition::KeyEffect::Accepted($reason),
                 },)*
             ];
@@ -101,6 +105,15 @@ macro_rules! synonyms_of {
     };
     ($synonyms:expr) => {
         $synonyms
+    };
+}
+
+macro_rules! usage_of {
+    ($usage:ident) => {
+        $crate::usage::KeyUsage::$usage
+    };
+    ($of_group:ident $usage:ident) => {
+        $crate::usage::KeyUsage::$usage
     };
 }
 

@@ -1,6 +1,7 @@
 //! Definition of a configuration key.
 
 use crate::check::Check;
+use crate::usage::KeyUsage;
 
 /// Kafka's types of values, with the numbers of DescribeConfigs version 3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -154,11 +155,18 @@ pub struct KeyDef {
     /// Kafka does not list internal keys to clients.
     pub internal: bool,
     pub effect: KeyEffect,
+    /// For broker keys: the nodes and the prefixes with which the key works.
+    pub usage: KeyUsage,
 }
 
 impl KeyDef {
     pub fn doc(&self) -> &'static str {
         self.raw_doc.trim()
+    }
+
+    /// How the value of a broker key can change in Ottla, for users. `update` is what Kafka allows.
+    pub fn update_name(&self) -> &'static str {
+        if self.usage == KeyUsage::Startup { UpdateMode::ReadOnly } else { self.update }.name()
     }
 
     /// A sensitive value never leaves the broker.

@@ -152,7 +152,10 @@ impl fmt::Display for Explanation {
             writeln!(f, "  valid        {valid}")?;
         }
         if def.scope == Scope::Broker {
-            writeln!(f, "  update       {}", def.update.name())?;
+            writeln!(f, "  update       {}", def.update_name())?;
+        }
+        if def.effect == KeyEffect::InEffect && !def.usage.describe().is_empty() {
+            writeln!(f, "  set for      {}", def.usage.describe())?;
         }
         let synonyms: Vec<&str> = def.synonyms.iter().map(|synonym| synonym.name).collect();
         if !synonyms.is_empty() {

@@ -22,6 +22,7 @@ pub mod units;
 mod invalid;
 
 mod check;
+mod usage;
 mod definition;
 mod edit_distance;
 mod outside;
@@ -30,6 +31,7 @@ mod setting;
 mod value;
 
 mod address;
+mod connection_overrides;
 mod gateway;
 mod replication;
 
@@ -45,6 +47,7 @@ mod layers;
 mod listener;
 pub mod resolve;
 pub mod secured;
+mod overridden;
 
 pub mod parse;
 pub mod providers;
@@ -66,6 +69,7 @@ pub mod reference;
 pub use address::{HostPort, InitialController, VoterAddress, is_loopback, is_wildcard};
 pub use check::{Check, HttpAddress, http_addresses, listen_address};
 pub use concealed::without_url_secrets;
+pub use connection_overrides::ConnectionOverrides;
 pub use definition::{
     ConfigSourceCode, ConfigType, Importance, KeyDef, KeyEffect, Scope, Synonym, UpdateMode,
 };
@@ -87,10 +91,12 @@ pub use keys::topic::TopicDefaults;
 pub use keys::topic_level::TopicConfig;
 pub use layers::Layers;
 pub use listener::{Advertised, NodeListener, SecurityProtocol};
+pub use overridden::{OverriddenSetting, overridden_settings};
 pub use replication::{ReplicaSelector, ThrottledReplicas};
 pub use setting::{Setting, SettingOrigin};
 pub use share_settings::ShareOffsetReset;
 pub use snapshot::{BrokerConfig, ConfigError, Remark, data_dir, metadata_dir_choices, remarks};
+pub use usage::KeyUsage;
 pub use value::{
     BalanceMode, ClassName, CleanupPolicy, CompressionType, ConfigValue, FlushMode, Password,
     TimestampType,

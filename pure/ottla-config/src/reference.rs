@@ -15,11 +15,15 @@ variables (`KAFKA_NUM_PARTITIONS`, `KAFKA_CFG_NUM_PARTITIONS`) or with `--set nu
 and the environment wins over the file. `ottla config explain KEY` shows the effective value and its source.
 ";
 
+const BROKER_PREFACE: &str = "\
+The last column says whether a key can change while the node runs. It also names the role that the key needs, and its prefixes: one for a
+listener (`listener.name.NAME.`), or for a mechanism too (`listener.name.NAME.plain.`). Other keys take no prefix.";
+
 /// The whole page.
 pub fn page() -> String {
     let mut page = OPENING.to_owned();
     let sections = [
-        ("Broker", Scope::Broker, ""),
+        ("Broker", Scope::Broker, BROKER_PREFACE),
         ("Topic", Scope::Topic, "A topic's default comes from the broker keys in the last column."),
         ("Group", Scope::Group, "A group's default comes from the broker key in the last column."),
         ("Client metrics", Scope::ClientMetrics, ""),
@@ -53,15 +57,18 @@ fn heading(page: &mut String, title: &str, preface: &str) {
 }
 
 fn table(page: &mut String, rows: &[&KeyDef], scope: Scope) {
-    let last = if scope == Scope::Broker { "Update" } else { "Default from" };
+    let last = if scope == Scope::Broker { "Update; set for" } else { "Default from" };
     line(page, &["Key", "Meaning", "Type", "Default", "Valid", "Importance", last]);
     line(page, &["--"; 7]);
     for def in rows {
         let name = format!("`{}`", def.name);
         let synonyms: Vec<String> =
             def.synonyms.iter().map(|synonym| format!("`{}`", synonym.name)).collect();
-        let last =
-            if scope == Scope::Broker { def.update.name().to_owned() } else { synonyms.join(", ") };
+        let last = match def.usage.describe() {
+            _ if scope != Scope::Broker => synonyms.join(", "),
+            "" => def.update_name().to_owned(),
+            usage => format!("{}; {usage}", def.update_name()),
+        };
         let importance = def.importance.name().to_lowercase();
         let value_type = def.value_type.name().to_lowercase();
         let default = default_of(def);

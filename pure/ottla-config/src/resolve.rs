@@ -79,11 +79,10 @@ pub fn topic_key(layers: &Layers, overrides: &Overrides, name: &str) -> Option<R
 
 /// All topic keys that clients may see.
 pub fn topic_keys(layers: &Layers, overrides: &Overrides) -> Vec<Resolved> {
-    // Apache Kafka lacks the keys of schema validation, so they are visible only while they are set.
-    let is_own = |name: &str| name.starts_with("confluent.") || name.starts_with("ottla.");
+    // Internal keys are visible only while they are set. Those of schema validation are internal, because Apache Kafka lacks them.
     let shown = keys::keys(Scope::Topic)
         .iter()
-        .filter(|def| !def.internal || is_own(def.name) && overrides.contains_key(def.name));
+        .filter(|def| !def.internal || overrides.contains_key(def.name));
     shown.filter_map(|def| topic_key(layers, overrides, def.name)).collect()
 }
 
@@ -263,7 +262,7 @@ fn other_names(name: &str) -> Vec<&str> {
 }
 
 /// A value in Kafka's format: without blanks around it and around list elements.
-fn shown(def: &KeyDef, text: &str) -> String {
+pub(crate) fn shown(def: &KeyDef, text: &str) -> String {
     match def.value_type {
         ConfigType::List => list::elements(text).join(","),
         ConfigType::Boolean => text.trim().to_ascii_lowercase(),

@@ -1,6 +1,8 @@
 //! Finds valid settings that do not do what their author meant. No message contains a setting's value, which may be secret.
 
+use crate::connection_overrides::ConnectionOverrides;
 use crate::definition::{KeyDef, KeyEffect, Scope};
+use crate::keys::reason::NO_DELETE_DELAY;
 use crate::layers::Layers;
 use crate::placeholder::{BARE_NAME, has_bare_name};
 use crate::setting::Setting;
@@ -45,7 +47,13 @@ pub fn mistakes(layers: &Layers) -> Vec<SettingMistake> {
 pub fn warnings(layers: &Layers) -> Vec<String> {
     let mut lines = Vec::new();
     for Setting { key, value, origin } in layers.fixed_settings() {
-        lines.extend(missing_protection(key, value).map(|line| format!("{origin}: {line}")));
+        let line = missing_protection(key, value);
+        let line = if is_of_dotted_listener(layers, key) {
+            line
+        } else {
+            line.or_else(|| misuse(key, value))
+        };
+        lines.extend(line.map(|line| format!("{origin}: {line}")));
     }
     for (Setting { key, value, origin }, def) in as_written(layers) {
         let has_options = ["sasl.jaas.config", "ottla.scram.first.users"].contains(&def.name);
@@ -118,8 +126,44 @@ pub fn without_effect(scope: Scope, key: &str, value: &str) -> Option<String> {
         KeyEffect::Accepted(reason) if def.default != Some(value.trim()) => {
             Some(format!("{key} has no effect in Ottla: {reason}"))
         }
+        _ if def.name == "num.io.threads" => Some(format!(
+            "{key} has no effect when the cluster stores it: set it in the node's own settings, and restart the node"
+        )),
+        _ if scope == Scope::Broker => misuse(key, value),
         _ => None,
     }
+}
+
+/// The warning for a broker key with a prefix that it does not take, or with entries that are ignored.
+fn misuse(key: &str, value: &str) -> Option<String> {
+    let def = keys::find_broker(key).filter(|def| def.effect == KeyEffect::InEffect)?;
+    if let Some(fault) = def.usage.fault_of_prefix(def.name, key) {
+        return Some(format!("{key} has no effect: {fault}"));
+    }
+    let ignored = match key {
+        _ if value.contains("${") => return None,
+        ConnectionOverrides::KEY => match ConnectionOverrides::parse(value) {
+            parsed if !parsed.malformed.is_empty() => "write each as ADDRESS:COUNT",
+            parsed if !parsed.host_names.is_empty() => {
+                "write IP addresses, because host names are not looked up"
+            }
+            _ => return None,
+        },
+        "cordoned.log.dirs" if !matches!(value.trim(), "" | "*") => {
+            "write *, because this version cannot close a single directory"
+        }
+        _ => return None,
+    };
+    Some(format!("{key} has entries without effect: {ignored}"))
+}
+
+/// The second part of such a listener's name looks like a mechanism.
+fn is_of_dotted_listener(layers: &Layers, key: &str) -> bool {
+    let protocols = layers.set_value("listener.security.protocol.map").unwrap_or_default();
+    let mut names = protocols.split(',').filter_map(|entry| Some(entry.split_once(':')?.0.trim()));
+    names.any(|name| {
+        name.contains('.') && key.starts_with(&format!("listener.name.{}.", name.to_lowercase()))
+    })
 }
 
 /// The error for a secret that contains an unreplaced `${NAME}`.
@@ -181,13 +225,14 @@ const OTHER_PRODUCT: &str = "only Kafka's own logins and ACLs protect this node"
 
 /// Keys that protect something in Kafka and have no effect in Ottla (or their prefixes, which end with a dot), each with what the
 /// node does instead.
-const PROTECTIONS: [(&str, &str); 22] = [
+const PROTECTIONS: [(&str, &str); 23] = [
     ("alter.config.policy.class.name", "no policy checks changes of settings"),
     ("client.quota.callback.class", NO_QUOTA),
     ("confluent.authorizer.", OTHER_PRODUCT),
     ("confluent.security.", OTHER_PRODUCT),
     ("create.topic.policy.class.name", "no policy checks new topics"),
     ("ldap.", OTHER_PRODUCT),
+    ("log.segment.delete.delay.ms", NO_DELETE_DELAY),
     ("max.connections.creation.rate", "set max.connection.creation.rate"),
     ("principal.builder.class", "ACLs see the name of a client's login or certificate"),
     ("quota.consumer.default", NO_QUOTA),

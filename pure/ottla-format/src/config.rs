@@ -22,8 +22,8 @@ pub enum CompressionTarget {
     Gzip(i32),
     /// Snappy, which has no levels.
     Snappy,
-    /// lz4 with a level from 1 to 17.
-    Lz4(i32),
+    /// lz4, at the only level that its library has.
+    Lz4,
     /// zstd with a level from -131072 to 22.
     Zstd(i32),
 }
@@ -106,14 +106,12 @@ pub struct LogConfig {
     pub message_timestamp_before_max_ms: i64,
     pub message_timestamp_after_max_ms: i64,
     pub compression: CompressionTarget,
-    pub file_delete_delay_ms: i64,
     pub flush_messages: i64,
     pub flush_ms: i64,
     pub delete_retention_ms: i64,
     pub min_compaction_lag_ms: i64,
     pub max_compaction_lag_ms: i64,
     pub min_cleanable_dirty_ratio: f64,
-    pub preallocate: bool,
     /// A producer id expires after this time without a write. It is a setting of the broker, not of the topic.
     pub producer_id_expiration_ms: i64,
     pub tier: TierSettings,
@@ -159,14 +157,12 @@ impl Default for LogConfig {
             message_timestamp_before_max_ms: i64::MAX,
             message_timestamp_after_max_ms: 3_600_000,
             compression: CompressionTarget::Producer,
-            file_delete_delay_ms: 60_000,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
             delete_retention_ms: DAY_MS,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             min_cleanable_dirty_ratio: 0.5,
-            preallocate: false,
             producer_id_expiration_ms: DAY_MS,
             tier: TierSettings::default(),
         }

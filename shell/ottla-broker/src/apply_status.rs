@@ -12,6 +12,7 @@ pub struct ApplyStatus {
     awaited_topics: Mutex<Option<BTreeSet<Str>>>,
     waiting_topics: Mutex<Vec<NewTopic>>,
     differences: Mutex<Vec<String>>,
+    extras: Mutex<Vec<String>>,
 }
 
 impl ApplyStatus {
@@ -26,6 +27,15 @@ impl ApplyStatus {
     pub fn report(&self, differences: Vec<String>) {
         *self.differences.lock() = differences;
         *self.awaited_topics.lock() = None;
+    }
+
+    /// Sets what the declared topics, queues and users have beyond the files. A node never removes that.
+    pub fn report_extras(&self, extras: Vec<String>) {
+        *self.extras.lock() = extras;
+    }
+
+    pub(crate) fn extras(&self) -> Vec<String> {
+        self.extras.lock().clone()
     }
 
     /// Names the declared topics that the node could not create yet. It may never succeed, so a client can still auto-create one. It then

@@ -23,6 +23,7 @@ use crate::log::{self, DataDirOptions, DataDirs};
 use crate::metrics::Monitor;
 use crate::net::bound::{self, BoundListener};
 use crate::net::budget::Budget;
+use crate::net::controller_limits;
 use crate::net::gate::{Gate, GateLimits};
 use crate::net::listener::{ListenerContext, serve};
 use crate::node::Node;
@@ -55,9 +56,7 @@ const CLOSE_MAX: Duration = Duration::from_secs(1);
 const AUDIT_MAX: Duration = Duration::from_secs(2);
 /// Time limit for the object store to abort the unfinished uploads of tiered storage.
 const ABORT_MAX: Duration = Duration::from_secs(2);
-/// Limit for connections to the controller listeners, from other nodes and from tools.
-const CONTROLLER_CONNECTIONS: usize = 10_000;
-/// Limit for the memory of requests that arrive on these connections, in bytes.
+/// Limit for the memory of requests that arrive on the controller listeners, in bytes.
 const CONTROLLER_REQUESTS: usize = 64 << 20;
 
 /// A running node.
@@ -147,7 +146,7 @@ impl<E: Env> Broker<E> {
         let controller_listening = ListenerContext::new(
             env.control_plane(),
             &node,
-            Gate::new(controller_limits(), limits.controller_connections),
+            Gate::new(controller_limits::of(&config), limits.controller_connections),
             Budget::new(CONTROLLER_REQUESTS.min(limits.requests)),
             &controller_phase,
         );
@@ -178,10 +177,12 @@ impl<E: Env> Broker<E> {
         let handles = node.handles().for_replicas();
         tasks.drivers.extend(start_cleaner(&handles));
         tasks.drivers.extend(start_repairs(&handles, &node.cluster, node.partitions.node_wide()));
-        // The dynamic settings may name other keystores and truststores than the static ones.
+        // The dynamic settings may have other keystores, truststores and limits than the static ones.
         node.config.refresh_keyring(&env).await;
+        listening.gate.set_limits(GateLimits::of(&node.config.get()));
         tasks.tasks.extend(clients.into_iter().flat_map(accept));
-        tasks.tasks.push(env.spawn_lasting("limits", apply_limits(Arc::clone(&listening))));
+        let limits = apply_limits(Arc::clone(&listening), Arc::clone(&controller_listening.gate));
+        tasks.tasks.push(env.spawn_lasting("limits", limits));
         tasks.tasks.extend(start_coordinators(&node));
         tasks.drivers.extend(node.coordinators.markers.start());
         tasks.drivers.extend(node.coordinators.rebalances.start());
@@ -423,15 +424,6 @@ pub(crate) async fn open_stopped<E: Env>(
     opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
 
-/// The limits of the controller listeners. There is no lower limit per address: many brokers may run on one machine.
-fn controller_limits() -> GateLimits {
-    GateLimits {
-        total: CONTROLLER_CONNECTIONS,
-        per_ip: CONTROLLER_CONNECTIONS,
-        ..GateLimits::default()
-    }
-}
-
 /// Divides the machine's memory and open files among the parts of this node.
 fn resource_limits<E: Env>(env: &E, config: &BrokerConfig) -> ResourceLimits {
     let memory = env.memory_bytes();
@@ -476,20 +468,21 @@ fn data_dir_options(
 }
 
 /// Applies changed limits, and logs when memory delays clients, until the node drains.
-async fn apply_limits<E: Env>(listening: Arc<ListenerContext<E>>) {
+async fn apply_limits<E: Env>(listening: Arc<ListenerContext<E>>, controller_gate: Arc<Gate>) {
     let mut changes = listening.node.config.watch();
     let mut phase = listening.phase.clone();
     let mut warnings = std::pin::pin!(listening.budget.warn_of_delays(&listening.node.env));
     loop {
+        let config = listening.node.config.get();
+        listening.gate.set_limits(GateLimits::of(&config));
+        controller_gate.set_limits(controller_limits::of(&config));
         tokio::select! {
             biased;
             () = crate::phase::reached(&mut phase, NodePhase::Draining) => return,
             changed = changes.changed() => if changed.is_err() { return },
             () = &mut warnings => return,
         }
-        let config = listening.node.config.get();
-        listening.gate.set_limits(GateLimits::of(&config));
-        let slots = config.listener.max_incremental_fetch_session_cache_slots;
+        let slots = listening.node.config.get().listener.max_incremental_fetch_session_cache_slots;
         listening.node.sessions.set_capacity(usize::try_from(slots).unwrap_or(0));
     }
 }

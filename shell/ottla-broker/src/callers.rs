@@ -141,6 +141,20 @@ impl<E: Env> CallerGateway<E> {
         crate::security::node_users::lacks_super_user(&self.config(), self.node().config.keyring())
     }
 
+    /// The principals as which this node logs in to other nodes.
+    pub fn own_principals(&self) -> Vec<ottla_protocol::private_fields::NodePrincipal> {
+        crate::security::node_users::principals(
+            &self.config(),
+            self.node().config.keyring(),
+            &self.image(),
+        )
+    }
+
+    /// The logins with a password that this node uses at other nodes.
+    pub fn own_logins(&self) -> Vec<ottla_client::Login> {
+        self.node().config.keyring().own_passwords()
+    }
+
     pub fn cluster_id(&self) -> &str {
         &self.node().identity.cluster_id
     }

@@ -142,7 +142,7 @@ pub(super) fn setting_line(entry: ConfigEntry) -> SettingLine {
             ConfigSource::Topic => "topic",
             ConfigSource::DynamicBroker => "broker",
             ConfigSource::DynamicDefaultBroker => "cluster",
-            ConfigSource::StaticBroker => "node's file",
+            ConfigSource::StaticBroker => "set at start",
             _ => "default",
         },
         documentation: entry.documentation.unwrap_or_default().to_string(),

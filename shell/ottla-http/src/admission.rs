@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::http::request::Parts;
 use ottla_broker::callers::{CallerLogin, CallerRefusal, Credentials, HttpCaller, login_listener};
-use ottla_config::{BrokerConfig, secured};
+use ottla_config::{BrokerConfig, NodeListener, secured};
 use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 
 use crate::answer::{self, HttpResponse};
@@ -26,8 +26,6 @@ pub(crate) const SESSION_ENDED: u32 = 40102;
 pub(crate) struct AdmissionRules {
     pub(crate) sites: SiteRules,
     pub(crate) sign_on: Option<Arc<SignOn>>,
-    /// The node has neither authentication nor ACLs.
-    is_unguarded: bool,
     /// At least one listener authenticates users.
     has_users: bool,
     allows_anonymous: bool,
@@ -40,17 +38,9 @@ impl AdmissionRules {
         sites: SiteRules,
         sign_on: Option<SignOn>,
     ) -> AdmissionRules {
-        let has_logins = config.served_listeners().filter(|one| !one.is_controller).any(|one| {
-            let asks =
-                secured::tls_text(&config.layers, &one.name, one.protocol, "ssl.client.auth");
-            one.protocol.has_login()
-                || one.protocol.has_tls()
-                    && asks.is_some_and(|text| !text.trim().eq_ignore_ascii_case("none"))
-        });
         AdmissionRules {
             sites,
             sign_on: sign_on.map(Arc::new),
-            is_unguarded: !has_logins && !config.has_authorizer(),
             has_users: login_listener(config).is_some(),
             allows_anonymous: config.ottla.http_anonymous,
             metrics_need_login: config.ottla.http_metrics_login,
@@ -103,8 +93,9 @@ impl AdmissionRules {
             };
         }
         let node = call.node()?.clone();
+        let is_unguarded = || is_unguarded(&node.gateway.config());
         let is_open = right != RouteRight::Metrics
-            && (self.allows_anonymous || self.is_unguarded && call.peer.is_private);
+            && (self.allows_anonymous || call.peer.is_private && is_unguarded());
         call.login = match call.head.extensions.get::<SignOnSession>() {
             Some(SignOnSession { user, groups, end_ms }) => Some(CallerLogin::until(
                 HttpCaller::member(user, &groups.names, call.peer.address.ip()),
@@ -115,7 +106,7 @@ impl AdmissionRules {
         match &call.login {
             Some(login) => call.caller = login.caller.clone(),
             None if is_open => self.sites.check_host(&call.head.headers)?,
-            None => return Err(self.needs_login(right)),
+            None => return Err(self.needs_login(right, is_unguarded())),
         }
         if right != RouteRight::Metrics && !node.scrapes.monitor.is_broker() {
             return Err(HttpError::new(404, "this node is only a controller; ask a broker"));
@@ -124,7 +115,7 @@ impl AdmissionRules {
         if right == RouteRight::Metrics { Ok(()) } else { call.peer.place.promote(&node) }
     }
 
-    fn needs_login(&self, right: RouteRight) -> HttpError {
+    fn needs_login(&self, right: RouteRight, is_unguarded: bool) -> HttpError {
         let or_else = match right {
             RouteRight::Metrics => "ottla.http.metrics.login.enable=false",
             _ => "ottla.http.anonymous.enable=true",
@@ -135,12 +126,21 @@ impl AdmissionRules {
         };
         let text = format!("this route needs a login: {how}, or start the node with {or_else}");
         // On a node without users this rejection is unexpected, so log it. On other nodes every browser visit begins with a 401.
-        if self.is_unguarded {
-            self.sites.refusal(40101, text)
-        } else {
-            HttpError::new(40101, text)
-        }
+        if is_unguarded { self.sites.refusal(40101, text) } else { HttpError::new(40101, text) }
     }
+}
+
+/// Whether the node has neither authentication nor ACLs. That can change while it runs, because `ssl.client.auth` can.
+fn is_unguarded(config: &BrokerConfig) -> bool {
+    let asks_for_certificate = |one: &NodeListener| {
+        let asks = secured::tls_text(&config.layers, &one.name, one.protocol, "ssl.client.auth");
+        asks.is_some_and(|text| !text.trim().eq_ignore_ascii_case("none"))
+    };
+    let mut listeners = config.served_listeners().filter(|one| !one.is_controller);
+    !config.has_authorizer()
+        && !listeners.any(|one| {
+            one.protocol.has_login() || one.protocol.has_tls() && asks_for_certificate(one)
+        })
 }
 
 fn check_right(right: RouteRight, call: &HttpCall) -> HttpResult<()> {

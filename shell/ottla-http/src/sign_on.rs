@@ -92,6 +92,8 @@ impl SignOn {
         let listener = login_listener(config).map_or("HTTP", |listener| &listener.name);
         let rules = ClaimRules {
             audiences: vec![client.client_id.clone()],
+            // Only people log in here. One who lacks the people's claim must not get an application's name.
+            fallback_claims: Vec::new(),
             ..claim_rules(&config.layers, listener)?
         };
         let keys = CookieKeys::new(&secret, client.issuer.trim_end_matches('/'), &client.client_id);

@@ -13,6 +13,7 @@ mod failure;
 mod profiles;
 mod login;
 mod connection;
+mod principals;
 #[cfg(feature = "commands")]
 mod registry;
 #[cfg(feature = "commands")]

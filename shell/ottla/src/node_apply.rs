@@ -55,6 +55,8 @@ impl NodeApply {
         apply.has_open_peers = has_peers
             && config.security.allow_everyone_if_no_acl_found
             && callers.lacks_super_user();
+        apply.own_logins = if has_peers { callers.own_logins() } else { Vec::new() };
+        apply.own_principals = callers.own_principals();
         let client = ottla_on_os::client_of(&callers, &HttpCaller::node());
         let registry = local_registry(client.env(), parts);
         RunningApply {
@@ -93,6 +95,19 @@ impl RunningApply {
             pause = (env.now().since(began) * PAUSE_FACTOR).clamp(COMPARISON_PAUSE, ATTEMPT_MAX);
             self.report(differences);
         }
+        while !self.apply.extras.is_empty() {
+            env.sleep(pause.max(EXTRAS_PAUSE)).await;
+            let began = env.now();
+            let recheck = Box::pin(self.apply.recheck_extras(&self.admin));
+            let _the_next_may_succeed = env.timeout(ATTEMPT_MAX, recheck).await;
+            pause = (env.now().since(began) * PAUSE_FACTOR).min(ATTEMPT_MAX);
+            self.report_extras();
+        }
+    }
+
+    fn report_extras(&self) {
+        let extras = self.apply.extras.iter().map(|line| escape_control(line).into_owned());
+        self.status.report_extras(extras.collect());
     }
 
     /// Returns the differences, and whether a later attempt may do more.
@@ -128,6 +143,7 @@ impl RunningApply {
         let new =
             differences.iter().take(LOGGED_MAX).filter(|line| !self.differences.contains(line));
         new.for_each(|line| tracing::warn!("not applied: {line}"));
+        self.report_extras();
         self.status.report(differences.clone());
         self.differences = differences;
     }
@@ -165,5 +181,6 @@ const BROKERS_WAIT_MAX: Duration = Duration::from_secs(15);
 const BROKERS_PAUSE: Duration = Duration::from_millis(250);
 const ATTEMPT_MAX: Duration = Duration::from_secs(120);
 const COMPARISON_PAUSE: Duration = Duration::from_secs(3);
+const EXTRAS_PAUSE: Duration = Duration::from_secs(10);
 const PAUSE_FACTOR: u32 = 50;
 const LOGGED_MAX: usize = 100;

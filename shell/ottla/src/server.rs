@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::{Broker, Claim, LifecycleError, StartError};
-use ottla_config::{BrokerConfig, Remark, SettingOrigin, remarks};
+use ottla_config::{BrokerConfig, Remark, SettingOrigin, overridden_settings, remarks};
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv, ShutdownSignals};
 use ottla_env::store::Store;
@@ -209,6 +209,7 @@ async fn serve(
             true
         }
         never = become_ready(&env, apply, report_ready) => match never {},
+        never = warn_of_stored_values(&env, &broker) => match never {},
         never = mirror.watch() => match never {},
         never = give_back_memory(&env) => match never {},
         never = readiness::feed_watchdog(&env) => match never {},
@@ -250,6 +251,20 @@ fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Load
     for warning in loaded.mistakes.iter().chain(&loaded.warnings).chain(&exposed) {
         tracing::warn!("{warning}");
     }
+}
+
+/// Names the node's settings that a stored value overrides. A node that is only a controller is ready before it has read the metadata.
+async fn warn_of_stored_values(env: &OsEnv, broker: &Broker<OsEnv>) -> Infallible {
+    const METADATA_PAUSE: Duration = Duration::from_millis(100);
+    let node = broker.callers();
+    while !node.image().is_loaded() {
+        env.sleep(METADATA_PAUSE).await;
+    }
+    let config = node.config();
+    for setting in overridden_settings(&config.layers, config.node_id) {
+        tracing::warn!("{setting}");
+    }
+    std::future::pending().await
 }
 
 /// The components that run beside the broker.

@@ -4,7 +4,7 @@ use crate::check::{Check, between};
 
 keys! {
     /// Settings of a client metrics subscription.
-    ClientMetricsConfig in ClientMetrics;
+    ClientMetricsConfig in ClientMetrics for AllNodes;
     fields {}
     shared {
         /// How often clients push metrics.

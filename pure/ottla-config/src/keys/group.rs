@@ -5,20 +5,20 @@ use crate::keys::reason::{GROUP_COMMIT, INLINE, MEMORY, ON_NEW_TOPICS, OWN_THREA
 
 keys! {
     /// The group coordinator and committed offsets.
-    GroupCoordinatorConfig in Broker;
+    GroupCoordinatorConfig in Broker for AllNodes;
     fields {
         /// How long the first rebalance of an empty group waits for more members. With a single broker Ottla does not
         /// wait, unless this is set.
         initial_rebalance_delay_ms: i32 = "3000", Check::Any,
-            "group.initial.rebalance.delay.ms", ReadOnly, Medium;
+            "group.initial.rebalance.delay.ms", ReadOnly, Medium, for Brokers;
         /// Shortest session timeout a classic member may ask for.
         min_session_timeout_ms: i32 = "6000", Check::Any, "group.min.session.timeout.ms",
-            ReadOnly, Medium;
+            ReadOnly, Medium, for Brokers;
         /// Longest session timeout a classic member may ask for.
         max_session_timeout_ms: i32 = "1800000", Check::Any, "group.max.session.timeout.ms",
-            ReadOnly, Medium;
+            ReadOnly, Medium, for Brokers;
         /// Most members of a classic group.
-        max_size: i32 = "2147483647", at_least(1), "group.max.size", ReadOnly, Medium;
+        max_size: i32 = "2147483647", at_least(1), "group.max.size", ReadOnly, Medium, for Brokers;
         /// Shortest time between two assignments of a consumer group.
         consumer_assignment_interval_ms: i32 = "1000", at_least(0),
             "group.consumer.assignment.interval.ms", ClusterWide, Medium;
@@ -48,44 +48,44 @@ keys! {
             "group.consumer.session.timeout.ms", ReadOnly, Medium;
         /// Server-side assignors of consumer groups; the first is the default.
         consumer_assignors: Vec<String> = "uniform,range", Check::Any,
-            "group.consumer.assignors", ReadOnly, Medium;
+            "group.consumer.assignors", ReadOnly, Medium, for Brokers;
         /// Most members of a consumer group.
         consumer_max_size: i32 = "2147483647", at_least(1), "group.consumer.max.size",
-            ReadOnly, Medium;
+            ReadOnly, Medium, for Brokers;
         /// Direction in which a group with members may change between the classic and the consumer protocol.
         consumer_migration_policy: String = "bidirectional",
             Check::OneOfIgnoringCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]),
-            "group.consumer.migration.policy", ReadOnly, Medium;
+            "group.consumer.migration.policy", ReadOnly, Medium, for Brokers;
         /// Group protocols that are served. The classic one always is.
         rebalance_protocols: Vec<String> = "classic,consumer,streams",
             Check::ListOf(&["consumer", "classic", "share", "streams"]),
             "group.coordinator.rebalance.protocols", ReadOnly, Medium;
         /// Longest metadata text of a committed offset.
         offset_metadata_max_bytes: i32 = "4096", Check::Any, "offset.metadata.max.bytes",
-            ReadOnly, High;
+            ReadOnly, High, for Brokers;
         /// Interval of the checks for expired offsets.
         offsets_retention_check_interval_ms: i64 = "600000", at_least(1),
-            "offsets.retention.check.interval.ms", ReadOnly, High;
+            "offsets.retention.check.interval.ms", ReadOnly, High, for Brokers;
         /// How long the offsets of an empty group are kept.
         offsets_retention_minutes: i32 = "10080", at_least(1), "offsets.retention.minutes",
-            ReadOnly, High;
+            ReadOnly, High, for Brokers;
         /// Partitions of the offsets topic.
         offsets_topic_num_partitions: i32 = "50", at_least(1), "offsets.topic.num.partitions",
-            ReadOnly, High;
+            ReadOnly, High, for Brokers;
         /// How long a response may wait until enough replicas have its records.
         offsets_commit_timeout_ms: i32 = "5000", at_least(1), "offsets.commit.timeout.ms",
-            ReadOnly, High;
+            ReadOnly, High, for Brokers;
         /// Replicas of the offsets topic. A node without configured peers uses at most the number of brokers. In a
         /// cluster the topic is created once there are enough brokers.
         offsets_topic_replication_factor: i16 = "3", at_least(1),
-            "offsets.topic.replication.factor", ReadOnly, High;
+            "offsets.topic.replication.factor", ReadOnly, High, for Brokers;
         /// Codec of the offsets topic: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd. It lets the records of a large group fit into
         /// `max.message.bytes`.
         offsets_topic_compression_codec: i32 = "0", Check::Any,
-            "offsets.topic.compression.codec", ReadOnly, High;
+            "offsets.topic.compression.codec", ReadOnly, High, for Brokers;
         /// Segment size of the offsets topic.
         offsets_topic_segment_bytes: i32 = "104857600", at_least(1),
-            "offsets.topic.segment.bytes", ReadOnly, High;
+            "offsets.topic.segment.bytes", ReadOnly, High, for Brokers;
     }
     shared {
     }

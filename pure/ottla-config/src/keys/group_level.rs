@@ -6,7 +6,7 @@ use crate::keys::reason::{INLINE, NO_WARMUPS, STICKY_ALONE};
 
 keys! {
     /// Settings of one group.
-    GroupConfig in Group;
+    GroupConfig in Group for AllNodes;
     fields {
         /// Shortest time between two assignments.
         consumer_assignment_interval_ms: i32 = "1000", at_least(0),

@@ -1,12 +1,15 @@
 //! Keys of the log: directories, segments, retention and compaction.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{CHECKPOINT, DIR_FAILURE, DUE_TIMES, ONE_MOVER, OWN_BUFFERS, RECOVERY};
+use crate::keys::reason::{
+    CHECKPOINT, DIR_FAILURE, DUE_TIMES, GROWING_SEGMENTS, NO_DELETE_DELAY, ONE_MOVER, OWN_BUFFERS,
+    RECOVERY,
+};
 use crate::keys::synonym::{FLUSH_INTERVAL, RETENTION, ROLL, ROLL_JITTER};
 
 keys! {
     /// The log: directories, segments, retention and compaction.
-    LogConfig in Broker;
+    LogConfig in Broker for AllNodes;
     fields {
         /// The data directories, each best on its own disk: a disk that fails takes only its partitions offline. The
         /// first directory also has the metadata log.
@@ -71,14 +74,10 @@ keys! {
         Long "log.roll.jitter.ms" = null, Check::Any, ClusterWide, High, from ROLL_JITTER;
         /// Largest random reduction of the age at which a segment is rolled, used if log.roll.jitter.ms is not set.
         Int "log.roll.jitter.hours" = "0", at_least(0), ReadOnly, High, from ROLL_JITTER;
-        /// How long a deleted segment's file stays on the disk.
-        Long "log.segment.delete.delay.ms" = "60000", at_least(0), ClusterWide, High;
         /// Bytes of records between two entries of the offset index.
         Int "log.index.interval.bytes" = "4096", at_least(0), ClusterWide, Medium;
         /// Largest size of an index file.
         Int "log.index.size.max.bytes" = "10485760", at_least(4), ClusterWide, Medium;
-        /// Whether a new segment's file is allocated in full at once.
-        Boolean "log.preallocate" = "false", Check::Any, ClusterWide, Medium;
         /// Cleanup of old segments: delete, compact, or both.
         List "log.cleanup.policy" = "delete", Check::ListOf(&["compact", "delete"]),
             ClusterWide, Medium;
@@ -114,6 +113,11 @@ keys! {
             ReadOnly, High, from FLUSH_INTERVAL;
     }
     accepted {
+        /// How long a deleted segment's file stays on the disk.
+        Long "log.segment.delete.delay.ms" = "60000", at_least(0),
+            ClusterWide, High => NO_DELETE_DELAY;
+        /// Whether a new segment's file is allocated in full at once.
+        Boolean "log.preallocate" = "false", Check::Any, ClusterWide, Medium => GROWING_SEGMENTS;
         /// Size of compaction's read and write buffers.
         Int "log.cleaner.io.buffer.size" = "524288", at_least(0),
             ClusterWide, Medium => OWN_BUFFERS;

@@ -5,7 +5,7 @@ use crate::keys::reason::{FAST_START, NO_JVM, OWN_METRICS, OWN_THREADS, STABLE};
 
 keys! {
     /// The node itself: id, roles and rack.
-    NodeConfig in Broker;
+    NodeConfig in Broker for AllNodes;
     fields {
         /// Id of this node in the cluster.
         node_id: i32 = "1", at_least(0), "node.id", ReadOnly, High;
@@ -27,11 +27,11 @@ keys! {
             "initial.broker.registration.timeout.ms", ReadOnly, Medium;
         /// Whether a broker hands over its leaderships before it stops.
         controlled_shutdown_enable: bool = "true", Check::Any, "controlled.shutdown.enable",
-            ReadOnly, Medium;
+            ReadOnly, Medium, for Brokers;
         /// Threads that serve requests. If it is not set, Ottla uses the number of processors.
-        num_io_threads: i32 = "8", at_least(1), "num.io.threads", ClusterWide, High;
+        num_io_threads: i32 = "8", at_least(1), "num.io.threads", ClusterWide, High, for Startup;
         /// Largest payload of metrics a client may push.
-        telemetry_max_bytes: i32 = "1048576", at_least(1), "telemetry.max.bytes", ReadOnly, Low;
+        telemetry_max_bytes: i32 = "1048576", at_least(1), "telemetry.max.bytes", ReadOnly, Low, for Brokers;
     }
     shared {
         /// Names of the providers that replace `${NAME:path:key}` in values. `config.providers.NAME.class` is Kafka's

@@ -5,7 +5,7 @@ use crate::keys::reason::{NO_JVM, NO_SCOPES, NO_SECURITY};
 
 keys! {
     /// OAUTHBEARER.
-    OauthConfig in Broker;
+    OauthConfig in Broker for Oauth;
     fields {
     }
     shared {
@@ -41,7 +41,7 @@ keys! {
             ReadOnly, Medium;
         /// Scope that is requested for a token.
         String "sasl.oauthbearer.scope" = null, Check::Any, ReadOnly, Medium;
-        /// Name of the subject claim.
+        /// The claim that names the user. Of several claims with commas between them, the first that a token has counts.
         String "sasl.oauthbearer.sub.claim.name" = "sub", Check::Any, ReadOnly, Low;
         /// URL at which tokens are requested.
         String "sasl.oauthbearer.token.endpoint.url" = null, Check::Any,

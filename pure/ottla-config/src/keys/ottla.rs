@@ -42,7 +42,7 @@ impl OttlaConfig {
 
 keys! {
     /// Ottla's own keys, all under `ottla.`.
-    OttlaConfig in Broker;
+    OttlaConfig in Broker for AllNodes;
     fields {
         /// When a record may be acknowledged: `wal` waits until it is on stable storage, `none`
         /// leaves that to the operating system, as Kafka does. Metadata is on stable storage in both cases.
@@ -81,21 +81,21 @@ keys! {
         /// Longest time for one disk operation before this broker gives up its leaderships, so that other brokers serve
         /// its partitions. It takes them back once the disk responds.
         disk_leadership_timeout_ms: i64 = "10000", at_least(1), "ottla.disk.leadership.timeout.ms",
-            ReadOnly, Medium;
+            ReadOnly, Medium, for Brokers;
         /// Longest time for one disk operation before this node stops.
         disk_timeout_ms: i64 = "30000", at_least(1), "ottla.disk.timeout.ms", ReadOnly, Medium;
         /// Longest time for which a follower may hold up acknowledgements that enough other replicas have. It then leaves the
         /// ISR until it has caught up, and producers are slowed if it needs that. A follower that stalls again and again is slow, and
         /// gets more time. A leader whose disk is that slow hands over. 0 turns all of this off.
-        replica_delay_max_ms: i32 = "300", at_least(0), "ottla.replica.delay.max.ms", ClusterWide, Medium;
+        replica_delay_max_ms: i32 = "300", at_least(0), "ottla.replica.delay.max.ms", ClusterWide, Medium, for Brokers;
         /// With `on`, the active controller moves replicas and leaders by itself: away from absent brokers and full disks,
         /// and until brokers have equal shares. With `advise` it only plans, and the console shows the moves.
-        balance: BalanceMode = "advise", Check::OneOf(&["off", "advise", "on"]), "ottla.balance", ClusterWide, High;
+        balance: BalanceMode = "advise", Check::OneOf(&["off", "advise", "on"]), "ottla.balance", ClusterWide, High, for Controllers;
         /// Time between two plans of the balancer. Its other waits are multiples of this time.
         balance_interval_ms: i64 = "60000", Check::Between(100, 86_400_000), "ottla.balance.interval.ms",
-            ClusterWide, Low;
+            ClusterWide, Low, for Controllers;
         /// Time for which a broker may be down before the balancer makes its replicas anew on other brokers.
-        balance_absent_ms: i64 = "1800000", at_least(0), "ottla.balance.absent.ms", ClusterWide, Medium;
+        balance_absent_ms: i64 = "1800000", at_least(0), "ottla.balance.absent.ms", ClusterWide, Medium, for Controllers;
         /// Most bytes per second that each broker sends, fetches and copies between its disks for replicas that move.
         /// `ottla cluster rebalance --throttle` sets it for the cluster, and the controller removes it there after ten seconds
         /// without a reassignment.
@@ -126,7 +126,7 @@ keys! {
         http_path: Option<String> = null, Check::NonEmpty, "ottla.http.path", ReadOnly, Low;
         /// Whether HTTP callers without a login get schemas and records, as User:ANONYMOUS. Otherwise they get them only
         /// on a loopback address of a node that has neither logins nor ACLs.
-        http_anonymous: bool = "false", Check::Any, "ottla.http.anonymous.enable", ReadOnly, Medium;
+        http_anonymous: bool = "false", Check::Any, "ottla.http.anonymous.enable", ReadOnly, Medium, for Brokers;
         /// Whether the pages of metrics need a login, and the right to describe the cluster.
         http_metrics_login: bool = "false", Check::Any, "ottla.http.metrics.login.enable", ReadOnly, Low;
         /// Listener whose users and tokens HTTP accepts. By default the first one with SASL, and that of the brokers
@@ -139,37 +139,38 @@ keys! {
         http_allowed_hosts: Vec<String> = "", Check::Any, "ottla.http.allowed.hosts", ReadOnly, Low;
         /// Whether the REST proxy stores a JSON key without spaces and needless escapes, as Confluent's does, so that all
         /// spellings of a key reach one partition. A change moves the keys that have another spelling.
-        http_compact_keys: bool = "false", Check::Any, "ottla.http.compact.keys.enable", ReadOnly, Low;
+        http_compact_keys: bool = "false", Check::Any, "ottla.http.compact.keys.enable", ReadOnly, Low, for Brokers;
         /// Memory for the last records of keys, which `/topics/T/keys` and streams with `from=state` read. It is a part of HTTP's
         /// quarter of ottla.memory.budget, and at most three quarters of that. -1 uses half of it.
-        http_keys_bytes: i64 = "-1", at_least(-1), "ottla.http.keys.bytes", ReadOnly, Low;
+        http_keys_bytes: i64 = "-1", at_least(-1), "ottla.http.keys.bytes", ReadOnly, Low, for Brokers;
         /// Whether the addresses of ottla.http.listen serve the web console, and the node keeps the last hour for its
         /// plots.
-        console: bool = "true", Check::Any, "ottla.console.enable", ReadOnly, Low;
+        console: bool = "true", Check::Any, "ottla.console.enable", ReadOnly, Low, for Brokers;
         /// Whether the console refuses all changes, whatever the ACLs allow. Other HTTP routes are not affected.
-        console_read_only: bool = "false", Check::Any, "ottla.console.read.only", ReadOnly, Medium;
+        console_read_only: bool = "false", Check::Any, "ottla.console.read.only", ReadOnly, Medium, for Brokers;
         /// Whether the console offers records as files.
-        console_downloads: bool = "true", Check::Any, "ottla.console.downloads.enable", ReadOnly, Low;
+        console_downloads: bool = "true", Check::Any, "ottla.console.downloads.enable", ReadOnly, Low, for Brokers;
         /// URL of the OpenID provider at which people log in to the console, such as `https://id.example.com/realms/shop`.
         console_oidc_issuer: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.issuer", ReadOnly, Medium;
         /// The console's client id at the OpenID provider.
         console_oidc_client_id: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.client.id", ReadOnly, Medium;
         /// URL at which browsers reach this node or its proxy, such as `https://kafka.example.com`. The provider must allow a
         /// redirect to `/console/login/callback` below it.
-        console_oidc_url: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.url", ReadOnly, Medium;
+        console_oidc_url: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.url", ReadOnly, Medium, for Brokers;
         /// Scopes that the console asks for, separated by spaces. By default those of `openid profile email groups` that the
         /// provider offers.
-        console_oidc_scope: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.scope", ReadOnly, Low;
-        /// PEM file with the CAs that the OpenID provider's certificate may come from. By default those of the system.
+        console_oidc_scope: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.scope", ReadOnly, Low, for Brokers;
+        /// PEM file with the CAs that the OpenID provider's certificate may come from. By default those of the system. Listeners
+        /// use it too, if they fetch the keys of tokens from the provider's host.
         console_oidc_truststore: Option<String> = null, Check::NonEmpty, "ottla.console.oidc.truststore.location", ReadOnly, Low;
         /// Client ids with which the nodes get their OAuth tokens. If it is set, only tokens of these clients may have the
         /// name of a node's user or of a super user. No person may be able to log in through one of them.
         oauthbearer_node_client_ids: Vec<String> = "", Check::Any, "ottla.oauthbearer.node.client.ids", ReadOnly, Low;
         /// Time after which a session of the console passes through the OpenID provider again.
-        console_session_ms: i64 = "3600000", at_least(1000), "ottla.console.session.ms", ReadOnly, Low;
+        console_session_ms: i64 = "3600000", at_least(1000), "ottla.console.session.ms", ReadOnly, Low, for Brokers;
         /// YAML files or folders that a broker applies at its start, as `ottla apply` does, before it reports that it is ready. It
         /// makes no change that costs records.
-        apply_files: Vec<String> = "", Check::Any, "ottla.apply.file", ReadOnly, Medium;
+        apply_files: Vec<String> = "", Check::Any, "ottla.apply.file", ReadOnly, Medium, for Brokers;
         /// Brokers of another cluster, to which this node copies topics as `ottla mirror` does. If several nodes of a
         /// cluster have it, one copies and the others stand by.
         mirror_to: Option<String> = null, Check::NonEmpty, "ottla.mirror.to", ReadOnly, Medium;
@@ -223,18 +224,24 @@ keys! {
     shared {
         /// Whether OAUTHBEARER accepts tokens without a signature, on listeners without
         /// sasl.oauthbearer.jwks.endpoint.url. Every client can then log in as any user.
-        Boolean "ottla.oauthbearer.allow.unsecured" = "false", Check::Any, ReadOnly, Low;
+        Boolean "ottla.oauthbearer.allow.unsecured" = "false", Check::Any, ReadOnly, Low, for Oauth;
         /// The claim of an OAuth token that lists the user's groups, such as `groups` or `realm_access.roles`. The user gets what
         /// ACLs allow to `Group:NAME`. Set it on controllers too.
-        String "ottla.oauthbearer.groups.claim.name" = null, Check::Any, ReadOnly, Medium;
+        String "ottla.oauthbearer.groups.claim.name" = null, Check::Any, ReadOnly, Medium, for Oauth;
+        /// Text before each name that comes from the first claim of sasl.oauthbearer.sub.claim.name, such as `sso:`. It keeps a
+        /// person from taking the name of an application, or of a user with a password. Set it on controllers too.
+        String "ottla.oauthbearer.name.prefix" = null, Check::Any, ReadOnly, Medium, for Oauth;
+        /// Client ids through which people log in, such as that of `ottla login`. A token of one of them, or of the console's client,
+        /// is refused if it lacks the first claim of sasl.oauthbearer.sub.claim.name.
+        List "ottla.oauthbearer.person.client.ids" = "", Check::Any, ReadOnly, Medium, for Oauth;
         /// The console's client secret at the OpenID provider. A public client has none.
-        Password "ottla.console.oidc.client.secret" = null, Check::Any, ReadOnly, Medium;
+        Password "ottla.console.oidc.client.secret" = null, Check::Any, ReadOnly, Medium, for Brokers;
         /// A random text of at least 32 characters that encrypts the console's cookies. All nodes need the same. A new one ends all
         /// sessions.
-        Password "ottla.console.session.secret" = null, Check::Any, ReadOnly, Medium;
+        Password "ottla.console.session.secret" = null, Check::Any, ReadOnly, Medium, for Brokers;
         /// SCRAM users of a new cluster: `user_ann="her password" user_bob="his"`. The first active controller stores
         /// them. An existing cluster keeps its users.
-        Password "ottla.scram.first.users" = null, Check::Any, ReadOnly, Low;
+        Password "ottla.scram.first.users" = null, Check::Any, ReadOnly, Low, for Controllers;
     }
     accepted {}
 }

@@ -6,7 +6,7 @@ use crate::keys::reason::{GROUP_COMMIT, METADATA_LOG, OWN_METRICS, PEER_LIMITS, 
 
 keys! {
     /// The metadata quorum and its log.
-    QuorumConfig in Broker;
+    QuorumConfig in Broker for AllNodes;
     fields {
         /// The voters of the metadata quorum, as id@host:port, the same on every node.
         voters: Vec<VoterAddress> = "", Check::NonEmptyList, "controller.quorum.voters", ReadOnly, High;
@@ -15,7 +15,7 @@ keys! {
             "controller.quorum.bootstrap.servers", ReadOnly, High;
         /// Whether a controller that is no voter becomes one automatically.
         auto_join_enable: bool = "false", Check::Any, "controller.quorum.auto.join.enable",
-            ReadOnly, Low;
+            ReadOnly, Low, for Controllers;
         /// Longest pause before a new election.
         election_backoff_max_ms: i32 = "1000", at_least(0),
             "controller.quorum.election.backoff.max.ms", ReadOnly, High;
@@ -45,7 +45,7 @@ keys! {
             "metadata.log.max.snapshot.interval.ms", ReadOnly, High;
         /// How often an idle controller writes a no-op record; 0 is never.
         metadata_max_idle_interval_ms: i32 = "500", at_least(0), "metadata.max.idle.interval.ms",
-            ReadOnly, Low;
+            ReadOnly, Low, for Controllers;
     }
     shared {
     }

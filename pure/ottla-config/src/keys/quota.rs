@@ -5,7 +5,7 @@ use crate::keys::reason::{NO_JVM, OWN_THROTTLE};
 
 keys! {
     /// Quotas.
-    QuotaConfig in Broker;
+    QuotaConfig in Broker for AllNodes;
     fields {
         /// Samples of the quota on controller mutations. A client may use the quota of all samples at once.
         controller_window_num: i32 = "11", at_least(1), "controller.quota.window.num", ReadOnly, Low;

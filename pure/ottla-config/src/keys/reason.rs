@@ -9,9 +9,12 @@ pub(crate) const EARLY: &str =
     "controller listeners are served from the start, client listeners once the node is ready";
 pub(crate) const FAST_START: &str = "a start that cannot succeed fails immediately";
 pub(crate) const GROUP_COMMIT: &str = "the log itself groups writes";
+pub(crate) const GROWING_SEGMENTS: &str = "the file of a segment grows with its records";
 pub(crate) const INLINE: &str = "assignments need no thread of their own";
 pub(crate) const MEMORY: &str = "ottla.memory.budget limits the memory of the whole node";
 pub(crate) const METADATA_LOG: &str = "the metadata log is stored like any other log";
+pub(crate) const NO_DELETE_DELAY: &str =
+    "deleted records leave the disk within seconds, and only a backup can bring them back";
 pub(crate) const NO_JVM: &str = "Ottla has no JVM and loads no Java classes";
 pub(crate) const NO_PURGATORY: &str = "Ottla has no purgatory to purge";
 pub(crate) const NO_SECURITY: &str =
@@ -28,6 +31,7 @@ pub(crate) const DIR_FAILURE: &str =
 pub(crate) const ON_DEMAND: &str = "a node requests a token when a new connection needs one";
 pub(crate) const ON_NEW_TOPICS: &str = "expressions are matched again when topics change";
 pub(crate) const ONE_ASSIGNOR: &str = "share groups always use the assignor simple";
+pub(crate) const ONE_LZ4_LEVEL: &str = "the log compresses lz4 at one level";
 pub(crate) const ONE_MOVER: &str = "one task moves replicas between directories";
 pub(crate) const OPERATING_SYSTEM: &str = "Ottla leaves this to the operating system";
 pub(crate) const OWN_BUFFERS: &str = "compaction chooses the size of its buffers";

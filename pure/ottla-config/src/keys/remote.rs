@@ -5,7 +5,7 @@ use crate::keys::reason::{DUE_TIMES, MEMORY, OWN_THREADS, OWN_THROTTLE, OWN_TIER
 
 keys! {
     /// Tiered storage.
-    RemoteConfig in Broker;
+    RemoteConfig in Broker for AllNodes;
     fields {
         /// Time limit of a ListOffsets that needs the tier.
         list_offsets_timeout_ms: i64 = "30000", at_least(1),

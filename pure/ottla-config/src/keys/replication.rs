@@ -6,11 +6,11 @@ use crate::replication::ReplicaSelector;
 
 keys! {
     /// Replication.
-    ReplicationConfig in Broker;
+    ReplicationConfig in Broker for Brokers;
     fields {
         /// How often the controller looks for partitions that need an unclean election.
         unclean_leader_election_interval_ms: i64 = "300000", at_least(1),
-            "unclean.leader.election.interval.ms", ReadOnly, Medium internal;
+            "unclean.leader.election.interval.ms", ReadOnly, Medium internal, for Controllers;
         /// How long a follower may lag before it leaves the ISR.
         replica_lag_time_max_ms: i64 = "30000", Check::Any, "replica.lag.time.max.ms",
             ReadOnly, High;
@@ -39,10 +39,10 @@ keys! {
             ReadOnly, High;
         /// Whether the controller gives leadership back to preferred replicas.
         auto_leader_rebalance_enable: bool = "true", Check::Any, "auto.leader.rebalance.enable",
-            ReadOnly, High;
+            ReadOnly, High, for Controllers;
         /// How often the controller looks for leaders that are not the preferred replica.
         leader_imbalance_check_interval_seconds: i64 = "300", at_least(1),
-            "leader.imbalance.check.interval.seconds", ReadOnly, High;
+            "leader.imbalance.check.interval.seconds", ReadOnly, High, for Controllers;
         /// Most bytes per second that this node sends to throttled followers (leader.replication.throttled.replicas of
         /// their topics).
         leader_replication_throttled_rate: i64 = "9223372036854775807", at_least(0),
@@ -57,9 +57,9 @@ keys! {
     }
     shared {
         /// Replicas that must have a record before acks=all is answered.
-        Int "min.insync.replicas" = "1", at_least(1), ClusterWide, High;
+        Int "min.insync.replicas" = "1", at_least(1), ClusterWide, High, for AllNodes;
         /// Whether a replica that lags may become leader when no other is left.
-        Boolean "unclean.leader.election.enable" = "false", Check::Any, ClusterWide, High;
+        Boolean "unclean.leader.election.enable" = "false", Check::Any, ClusterWide, High, for Controllers;
     }
     accepted {
         /// How often the high watermarks are written.

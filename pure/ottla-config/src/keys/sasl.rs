@@ -6,13 +6,13 @@ use crate::value::Password;
 
 keys! {
     /// SASL.
-    SaslConfig in Broker;
+    SaslConfig in Broker for AllNodes;
     fields {
         /// SASL mechanisms that are offered: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER.
         enabled_mechanisms: Vec<String> = "GSSAPI", Check::Any, "sasl.enabled.mechanisms",
-            PerBroker, Medium;
+            PerBroker, Medium, for Listeners;
         /// Login module and its options, users among them.
-        jaas_config: Option<Password> = null, Check::Any, "sasl.jaas.config", PerBroker, Medium;
+        jaas_config: Option<Password> = null, Check::Any, "sasl.jaas.config", PerBroker, Medium, for Mechanisms;
         /// Largest SASL message that is read.
         server_max_receive_size: i32 = "524288", Check::Any, "sasl.server.max.receive.size",
             ReadOnly, Medium;
@@ -20,7 +20,7 @@ keys! {
         failed_delay_ms: i32 = "100", at_least(0), "connection.failed.authentication.delay.ms",
             ReadOnly, Low;
         /// Longest time before a SASL client must authenticate again. With 0 it need not.
-        max_reauth_ms: i64 = "0", Check::Any, "connections.max.reauth.ms", ReadOnly, Medium;
+        max_reauth_ms: i64 = "0", Check::Any, "connections.max.reauth.ms", ReadOnly, Medium, for Mechanisms;
     }
     shared {
         /// SASL mechanism between brokers.

@@ -6,7 +6,7 @@ use crate::value::Password;
 
 keys! {
     /// Principals, tokens and authorization.
-    SecurityConfig in Broker;
+    SecurityConfig in Broker for AllNodes;
     fields {
         /// `org.apache.kafka.metadata.authorizer.StandardAuthorizer` makes the node enforce ACLs. If empty, all is allowed.
         authorizer_class_name: String = "", Check::NonNull, "authorizer.class.name", ReadOnly, Low;
@@ -16,11 +16,11 @@ keys! {
         super_users: String = "", Check::Any, "super.users", ReadOnly, Low;
         /// Interval of the checks for expired delegation tokens.
         token_expiry_check_interval_ms: i64 = "3600000", at_least(1), "delegation.token.expiry.check.interval.ms",
-            ReadOnly, Low;
+            ReadOnly, Low, for Controllers;
         /// Lifetime of a delegation token before it must be renewed.
-        token_expiry_time_ms: i64 = "86400000", at_least(1), "delegation.token.expiry.time.ms", ReadOnly, Medium;
+        token_expiry_time_ms: i64 = "86400000", at_least(1), "delegation.token.expiry.time.ms", ReadOnly, Medium, for Controllers;
         /// Longest lifetime of a delegation token.
-        token_max_lifetime_ms: i64 = "604800000", at_least(1), "delegation.token.max.lifetime.ms", ReadOnly, Medium;
+        token_max_lifetime_ms: i64 = "604800000", at_least(1), "delegation.token.max.lifetime.ms", ReadOnly, Medium, for Controllers;
         /// The secret that signs delegation tokens. All nodes need the same one. Without it there are no tokens.
         token_secret_key: Option<Password> = null, Check::Any, "delegation.token.secret.key", ReadOnly, Medium;
     }

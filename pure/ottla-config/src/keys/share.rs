@@ -5,7 +5,7 @@ use crate::keys::reason::{GROUP_COMMIT, INLINE, MEMORY, NO_JVM, ONE_ASSIGNOR, OW
 
 keys! {
     /// Share groups and their coordinator.
-    ShareConfig in Broker;
+    ShareConfig in Broker for AllNodes;
     fields {
         /// Whether dead-letter topics are created automatically.
         dead_letter_auto_create: bool = "false", Check::Any,

@@ -8,7 +8,7 @@ pub(crate) const ASSIGNOR: &str = "sticky";
 
 keys! {
     /// Streams groups.
-    StreamsConfig in Broker;
+    StreamsConfig in Broker for AllNodes;
     fields {
         /// Heartbeat interval of streams groups.
         heartbeat_interval_ms: i32 = "5000", at_least(1),

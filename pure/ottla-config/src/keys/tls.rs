@@ -5,7 +5,7 @@ use crate::keys::reason::NO_JVM;
 
 keys! {
     /// TLS.
-    TlsConfig in Broker;
+    TlsConfig in Broker for Listeners;
     fields {
     }
     shared {

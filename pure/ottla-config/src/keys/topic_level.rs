@@ -2,6 +2,7 @@
 
 use crate::check::{Check, at_least, between};
 use crate::definition::Synonym;
+use crate::keys::reason::{GROWING_SEGMENTS, NO_DELETE_DELAY, ONE_LZ4_LEVEL};
 use crate::replication::ThrottledReplicas;
 use crate::value::{CleanupPolicy, CompressionType, TimestampType};
 
@@ -13,7 +14,7 @@ const SUBJECT_STRATEGIES: &[&str] = &[
 
 keys! {
     /// Settings of one topic.
-    TopicConfig in Topic;
+    TopicConfig in Topic for AllNodes;
     fields {
         /// Cleanup of old segments: delete, compact, or both.
         cleanup_policy: CleanupPolicy = "delete", Check::ListOf(&["compact", "delete"]),
@@ -22,9 +23,6 @@ keys! {
         /// Level at which the log compresses with gzip.
         compression_gzip_level: i32 = "-1", Check::GzipLevel, "compression.gzip.level",
             ClusterWide, Medium, from &[Synonym { name: "compression.gzip.level", factor: 1 }];
-        /// Level at which the log compresses with lz4.
-        compression_lz4_level: i32 = "9", between(1, 17), "compression.lz4.level",
-            ClusterWide, Medium, from &[Synonym { name: "compression.lz4.level", factor: 1 }];
         /// Codec of the log: producer keeps what the producer chose.
         compression_type: CompressionType = "producer",
             Check::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
@@ -37,9 +35,6 @@ keys! {
         delete_retention_ms: i64 = "86400000", at_least(0), "delete.retention.ms",
             ClusterWide, Medium,
             from &[Synonym { name: "log.cleaner.delete.retention.ms", factor: 1 }];
-        /// How long a deleted segment's file stays on the disk.
-        file_delete_delay_ms: i64 = "60000", at_least(0), "file.delete.delay.ms",
-            ClusterWide, Medium, from &[Synonym { name: "log.segment.delete.delay.ms", factor: 1 }];
         /// Records after which a partition is forced to disk.
         flush_messages: i64 = "9223372036854775807", at_least(1), "flush.messages",
             ClusterWide, Medium, from &[Synonym { name: "log.flush.interval.messages", factor: 1 }];
@@ -86,9 +81,6 @@ keys! {
         /// Replicas that must have a record before acks=all is answered.
         min_insync_replicas: i32 = "1", at_least(1), "min.insync.replicas", ClusterWide, Medium,
             from &[Synonym { name: "min.insync.replicas", factor: 1 }];
-        /// Whether a new segment's file is allocated in full at once.
-        preallocate: bool = "false", Check::Any, "preallocate", ClusterWide, Medium,
-            from &[Synonym { name: "log.preallocate", factor: 1 }];
         /// Size a partition may reach before its oldest segments are deleted; -1 is no limit.
         retention_bytes: i64 = "-1", Check::Any, "retention.bytes", ClusterWide, Medium,
             from &[Synonym { name: "log.retention.bytes", factor: 1 }];
@@ -166,5 +158,14 @@ keys! {
     shared {
     }
     accepted {
+        /// Level at which the log compresses with lz4.
+        Int "compression.lz4.level" = "9", between(1, 17), ClusterWide, Medium,
+            from &[Synonym { name: "compression.lz4.level", factor: 1 }] => ONE_LZ4_LEVEL;
+        /// How long a deleted segment's file stays on the disk.
+        Long "file.delete.delay.ms" = "60000", at_least(0), ClusterWide, Medium,
+            from &[Synonym { name: "log.segment.delete.delay.ms", factor: 1 }] => NO_DELETE_DELAY;
+        /// Whether a new segment's file is allocated in full at once.
+        Boolean "preallocate" = "false", Check::Any, ClusterWide, Medium,
+            from &[Synonym { name: "log.preallocate", factor: 1 }] => GROWING_SEGMENTS;
     }
 }

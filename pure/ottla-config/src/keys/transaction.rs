@@ -5,7 +5,7 @@ use crate::keys::reason::{ALWAYS_VERIFIED, MEMORY, NO_TWO_PHASE_COMMIT};
 
 keys! {
     /// The transaction coordinator.
-    TransactionConfig in Broker;
+    TransactionConfig in Broker for Brokers;
     fields {
         /// How long a broker retries to add a partition while the producer's last transaction is still completing.
         add_partitions_retry_max_ms: i32 = "100", at_least(0),

@@ -6,7 +6,7 @@ use crate::definition::{KeyEffect, Scope};
 use crate::keys::{self, removed};
 use crate::layers::Layers;
 use crate::setting::Setting;
-use crate::{edit_distance, providers, review};
+use crate::{edit_distance, list, providers, resolve, review};
 
 /// A similar key is suggested for at most this many unknown keys. If a file has more, typing errors are not the cause.
 const SUGGESTIONS_MAX: usize = 100;
@@ -18,7 +18,7 @@ pub enum Remark {
     Unknown { setting: Setting, nearest: Option<&'static str> },
     /// Kafka has removed the key, or it belongs to another product.
     Removed { setting: Setting, reason: &'static str },
-    /// The key has no effect in Ottla.
+    /// The key has no effect in Ottla, or on a node with these roles.
     NoEffect { setting: Setting, reason: &'static str },
 }
 
@@ -41,7 +41,10 @@ impl fmt::Display for Remark {
 
 /// Remarks about the startup settings, except those that [`review::warnings`] names.
 pub fn remarks(layers: &Layers) -> Vec<Remark> {
-    let mut remarks: Vec<Remark> = layers.fixed_settings().filter_map(remark).collect();
+    let roles = resolve::broker_text(layers, "process.roles").unwrap_or_default();
+    let roles = list::elements(&roles);
+    let mut remarks: Vec<Remark> =
+        layers.fixed_settings().filter_map(|setting| remark(setting, &roles)).collect();
     let unknown = remarks.iter_mut().filter_map(|remark| match remark {
         Remark::Unknown { setting, nearest } => Some((setting, nearest)),
         Remark::Removed { .. } | Remark::NoEffect { .. } => None,
@@ -53,7 +56,7 @@ pub fn remarks(layers: &Layers) -> Vec<Remark> {
     remarks
 }
 
-fn remark(setting: &Setting) -> Option<Remark> {
+fn remark(setting: &Setting, roles: &[&str]) -> Option<Remark> {
     let Setting { key, value, .. } = setting;
     if providers::is_provider_key(key) || review::missing_protection(key, value).is_some() {
         return None;
@@ -65,10 +68,13 @@ fn remark(setting: &Setting) -> Option<Remark> {
             None => Remark::Unknown { setting, nearest: None },
         });
     };
-    match def.effect {
-        KeyEffect::Accepted(reason) if def.default != Some(value.trim()) => {
-            Some(Remark::NoEffect { setting, reason })
-        }
-        _ => None,
-    }
+    let missing_role = def.usage.role().filter(|role| !roles.contains(role));
+    let reason = match (def.effect, missing_role) {
+        _ if def.default == Some(value.trim()) => return None,
+        (KeyEffect::Accepted(reason), _) => reason,
+        (_, Some("broker")) => "only brokers use it, and this node is only a controller",
+        (_, Some(_)) => "only controllers use it, and this node is only a broker",
+        (_, None) => return None,
+    };
+    Some(Remark::NoEffect { setting, reason })
 }

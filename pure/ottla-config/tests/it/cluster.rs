@@ -17,7 +17,7 @@ fn built(text: &str) -> BrokerConfig {
     build(text).unwrap_or_else(|errors| panic!("{text}: {errors:?}"))
 }
 
-/// The configuration from a container's variables. None of them may be unknown or without effect.
+/// The configuration from a container's variables. None of them may be unknown, or without effect on all nodes.
 fn of_container(variables: &[(&str, &str)]) -> BrokerConfig {
     let read = environment::parse(
         variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
@@ -26,6 +26,7 @@ fn of_container(variables: &[(&str, &str)]) -> BrokerConfig {
     let unexpected: Vec<Remark> = remarks(&layers)
         .into_iter()
         .filter(|remark| matches!(remark, Remark::Unknown { .. } | Remark::NoEffect { .. }))
+        .filter(|remark| !remark.to_string().contains("this node is only a"))
         .collect();
     assert_eq!(unexpected, []);
     BrokerConfig::build(layers).unwrap_or_else(|errors| panic!("{errors:?}"))

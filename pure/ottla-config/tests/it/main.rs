@@ -16,3 +16,4 @@ mod reference;
 mod review;
 mod share;
 mod startup;
+mod usage;

@@ -103,7 +103,7 @@ pub struct TopicSettingsPage {
 pub struct SettingLine {
     pub name: String,
     pub value: String,
-    /// Where the value comes from: `topic`, `broker`, `cluster`, `node's file` or `default`.
+    /// Where the value comes from: `topic`, `broker`, `cluster`, `set at start` or `default`.
     pub source: &'static str,
     #[serde(skip)]
     pub documentation: String,

@@ -1284,6 +1284,102 @@ impl FieldContent for BuildName {
     }
 }
 
+/// The principal of the client that asks, and then one for each of its groups (ADR 64).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CallerPrincipal {
+    pub principal: Str,
+    /// By its own name, or through one of its groups.
+    pub is_super_user: bool,
+}
+
+impl CallerPrincipal {
+    pub const TAG: u32 = 10120;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(entries: &[Self]) -> RawTaggedField {
+        content::field(Self::TAG, entries)
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<Vec<Self>> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+impl FieldContent for CallerPrincipal {
+    fn put(&self, out: &mut Encoder) {
+        self.principal.put(out);
+        self.is_super_user.put(out);
+    }
+
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            principal: FieldContent::take(rest)?,
+            is_super_user: FieldContent::take(rest)?,
+        })
+    }
+}
+
+/// A principal as which the broker logs in to other nodes. The list is empty if the cluster has no other node. It comes only beside
+/// `CallerPrincipal`, and only to a client that may describe the cluster (ADR 64).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodePrincipal {
+    /// Empty if the broker does not know it, as with a certificate.
+    pub principal: Str,
+    pub is_super_user: bool,
+    pub uses_scram: bool,
+}
+
+impl NodePrincipal {
+    pub const TAG: u32 = 10121;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(entries: &[Self]) -> RawTaggedField {
+        content::field(Self::TAG, entries)
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<Vec<Self>> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+impl FieldContent for NodePrincipal {
+    fn put(&self, out: &mut Encoder) {
+        self.principal.put(out);
+        self.is_super_user.put(out);
+        self.uses_scram.put(out);
+    }
+
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        Some(Self {
+            principal: FieldContent::take(rest)?,
+            is_super_user: FieldContent::take(rest)?,
+            uses_scram: FieldContent::take(rest)?,
+        })
+    }
+}
+
 /// A call of a backup, and its answer: `BackupCall` in `shell/ottla-client/src/backup_call.rs` (ADR 56).
 #[derive(Debug)]
 pub enum BackupBytes {}

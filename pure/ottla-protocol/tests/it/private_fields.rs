@@ -169,6 +169,24 @@ fn reports_for_commands_keep_their_bytes() {
 }
 
 #[test]
+fn principals_keep_their_bytes() {
+    let caller = vec![CallerPrincipal { principal: "a".into(), is_super_user: true }];
+    check(
+        caller,
+        |all| CallerPrincipal::field(all),
+        CallerPrincipal::among,
+        raw(10_120, "02 61 01"),
+    );
+    let node = NodePrincipal { principal: "a".into(), is_super_user: false, uses_scram: true };
+    check(
+        vec![node],
+        |all| NodePrincipal::field(all),
+        NodePrincipal::among,
+        raw(10_121, "02 61 00 01"),
+    );
+}
+
+#[test]
 fn flags_and_questions_are_empty_fields() {
     for (field, tag) in [
         (BrokerCrashed::field(), 10_000),

@@ -32,6 +32,12 @@ pub struct ClaimRules {
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub user_claim: String,
+    /// The text before a name from `user_claim`.
+    pub name_prefix: String,
+    /// The claims that name the user of a token without `user_claim`, such as an application. The first that the token has counts.
+    pub fallback_claims: Vec<String>,
+    /// The clients through which people log in. Their tokens need `user_claim`, or a person would get an application's name.
+    pub person_clients: Vec<String>,
     /// The claim with the user's groups.
     pub groups_claim: Option<String>,
     /// Whether people log in at this issuer. They can often choose their names, and type any email address.
@@ -143,22 +149,45 @@ impl ClaimRules {
         if !self.audiences.is_empty() && !self.audiences.iter().any(|own| audiences.contains(own)) {
             return Err(Token("is not for sasl.oauthbearer.expected.audience"));
         }
+        let groups = self.groups_claim.as_ref().map(|name| ClaimedGroups::read(claims, name));
+        Ok(TokenHolder {
+            user: self.user(claims)?,
+            groups: groups.unwrap_or_default(),
+            client_id: client_of(claims),
+            session_end_ms,
+        })
+    }
+
+    /// The name of the user who has these claims.
+    ///
+    /// # Errors
+    /// If no claim names a user, or the name is one that its holder may have chosen to pass for another user.
+    pub fn user(&self, claims: &Value) -> Result<String, LoginRefusal> {
+        const NO_USER: LoginRefusal = Token("names no user; check sasl.oauthbearer.sub.claim.name");
+        let mut names = std::iter::once(&self.user_claim).chain(&self.fallback_claims);
+        let claim = names.find(|name| !claims[name].is_null()).ok_or(NO_USER)?;
+        let is_person =
+            client_of(claims).is_some_and(|client| self.person_clients.contains(&client));
+        if is_person && *claim != self.user_claim {
+            return Err(Token(
+                "is a person's, and lacks the first claim of sasl.oauthbearer.sub.claim.name",
+            ));
+        }
         let is_unverified =
             claims["email_verified"] == false || claims["email_verified"] == "false";
-        if self.is_for_people && self.user_claim == "email" && is_unverified {
+        if self.is_for_people && claim == "email" && is_unverified {
             return Err(Token("has an email address that the provider has not verified"));
         }
-        let groups = self.groups_claim.as_ref().map(|name| ClaimedGroups::read(claims, name));
-        match claims[&self.user_claim].as_str() {
-            Some(user) if !user.trim().is_empty() && user.len() <= USER_BYTES_MAX => {
-                Ok(TokenHolder {
-                    user: user.to_owned(),
-                    groups: groups.unwrap_or_default(),
-                    client_id: client_of(claims),
-                    session_end_ms,
-                })
+        match claims[claim].as_str() {
+            None => Err(NO_USER),
+            Some(name) if name.trim().is_empty() || name.len() > USER_BYTES_MAX => Err(NO_USER),
+            Some(name) if *claim == self.user_claim => Ok(format!("{}{name}", self.name_prefix)),
+            Some(name) if !self.name_prefix.is_empty() && name.starts_with(&self.name_prefix) => {
+                Err(Token(
+                    "is not a person's, but its name begins with ottla.oauthbearer.name.prefix",
+                ))
             }
-            _ => Err(Token("names no user; check sasl.oauthbearer.sub.claim.name")),
+            Some(name) => Ok(name.to_owned()),
         }
     }
 }

@@ -63,6 +63,11 @@ impl ProviderMetadata {
         self.lists("token_endpoint_auth_methods_supported", "client_secret_basic").unwrap_or(true)
     }
 
+    /// Whether the provider says that a client may send its secret in the form.
+    pub fn takes_form_login(&self) -> bool {
+        self.lists("token_endpoint_auth_methods_supported", "client_secret_post").unwrap_or(false)
+    }
+
     fn lists(&self, list: &str, entry: &str) -> Option<bool> {
         Some(self.0[list].as_array()?.iter().any(|one| one == entry))
     }

@@ -29,6 +29,9 @@ fn rules() -> ClaimRules {
         issuer: None,
         audiences: Vec::new(),
         user_claim: "sub".into(),
+        name_prefix: String::new(),
+        fallback_claims: Vec::new(),
+        person_clients: vec!["cli".into()],
         groups_claim: None,
         is_for_people: false,
         clock_skew_ms: 0,
@@ -101,4 +104,26 @@ fn a_time_that_is_null_is_not_set() {
         |exp| check(1, <[u8]>::to_vec, &json!({"sub": "ann", "iat": 0, "nbf": null, "exp": exp}));
     assert_eq!(with(Some(9)), Ok("ann".into()));
     assert_eq!(with(None), Err(LoginRefusal::Token("has no expiry (exp)")));
+}
+
+#[test]
+fn a_person_and_an_application_never_share_a_name() {
+    let rules = ClaimRules {
+        user_claim: "preferred_username".into(),
+        name_prefix: "sso:".into(),
+        fallback_claims: vec!["client_id".into(), "sub".into()],
+        ..rules()
+    };
+    for (claims, user) in [
+        (json!({"preferred_username": "billing", "sub": "7"}), Some("sso:billing")),
+        (json!({"sub": "billing"}), Some("billing")),
+        (json!({"preferred_username": null, "client_id": "shop", "sub": "7"}), Some("shop")),
+        (json!({"preferred_username": " ", "sub": "billing"}), None),
+        (json!({"sub": "sso:ann"}), None),
+        (json!({"aud": "cli", "sub": "billing"}), None),
+        (json!({"aud": "cli", "preferred_username": "ann"}), Some("sso:ann")),
+        (json!({}), None),
+    ] {
+        assert_eq!(rules.user(&claims).ok().as_deref(), user, "{claims}");
+    }
 }

@@ -36,6 +36,12 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         .partition(|line| line.starts_with("KAFKA_CREATE_TOPICS:"));
     add("changes of ottla.apply.file are not made", &mut of_files.into_iter());
     add(&format!("{NOTE_PREFIX}topics are not as declared"), &mut of_variable.into_iter());
+    add(
+        &format!(
+            "{NOTE_PREFIX}settings or rights are not in ottla.apply.file, and `ottla apply --exact` removes them"
+        ),
+        &mut node.apply_status.extras().into_iter(),
+    );
     let absent = node.partitions.absent(&image).into_iter();
     add(
         "replicas are in a missing directory: mount it, or set ottla.log.dirs.lost",

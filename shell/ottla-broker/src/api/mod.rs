@@ -22,6 +22,7 @@ mod controller_builds;
 mod activity;
 mod traffic;
 mod backup_call;
+mod principals;
 mod fetch_response;
 pub(crate) mod record_times;
 

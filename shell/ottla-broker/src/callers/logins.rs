@@ -58,12 +58,14 @@ pub enum CallerRefusal {
 pub struct CallerLogin {
     pub caller: HttpCaller,
     proof: LoginProof,
+    /// The configuration whose listener has accepted the login, and the SASL mechanism by which it has.
+    accepted_by: Option<(Weak<BrokerConfig>, &'static str)>,
 }
 
 impl CallerLogin {
     /// The login of a caller whose token or session has been checked, and ends at this time of day.
     pub fn until(caller: HttpCaller, until_ms: i64) -> CallerLogin {
-        CallerLogin { caller, proof: LoginProof::Token { until_ms } }
+        CallerLogin { caller, proof: LoginProof::Token { until_ms }, accepted_by: None }
     }
 }
 
@@ -157,11 +159,17 @@ impl<E: Env> CallerGateway<E> {
         found
     }
 
-    /// False once the password has changed, the user is gone or the token has expired.
+    /// False once the password has changed, the user is gone, the token has expired, or the listener no longer offers the mechanism.
     pub fn holds(&self, login: &CallerLogin) -> bool {
         let config = self.config();
         let user = login.caller.name();
         let listener = || login_listener(&config).map_or("", |listener| &listener.name);
+        if let Some((known, mechanism)) = &login.accepted_by
+            && known.as_ptr() != Arc::as_ptr(&config)
+            && !config.sasl_mechanisms(listener()).iter().any(|offered| offered == mechanism)
+        {
+            return false;
+        }
         match &login.proof {
             LoginProof::Plain(known, _) if known.as_ptr() == Arc::as_ptr(&config) => true,
             LoginProof::Plain(_, hash) => {
@@ -207,6 +215,7 @@ impl<E: Env> CallerGateway<E> {
                 return Ok(CallerLogin {
                     caller: HttpCaller::user(user, host),
                     proof: LoginProof::Certificate,
+                    accepted_by: None,
                 });
             }
             Credentials::Invalid(reason) => {
@@ -269,6 +278,7 @@ impl<E: Env> CallerGateway<E> {
             .name;
         let offered = config.sasl_mechanisms(listener);
         let offers = |name: &str| offered.iter().any(|one| one == name);
+        let by = |mechanism| Some((Arc::downgrade(&config), mechanism));
         let (user, password) = match credentials {
             Credentials::Password { user, password, .. } => (user, password),
             Credentials::Token { token, .. } if offers(OAUTHBEARER) => {
@@ -276,6 +286,7 @@ impl<E: Env> CallerGateway<E> {
                     self.realm(&config, &self.image()).token_holder(listener, token).await?;
                 let caller = HttpCaller::member(&holder.user, &holder.groups.names, host);
                 let login = CallerLogin::until(caller, holder.session_end_ms);
+                let login = CallerLogin { accepted_by: by(OAUTHBEARER), ..login };
                 return self
                     .holds(&login)
                     .then_some(login)
@@ -289,7 +300,7 @@ impl<E: Env> CallerGateway<E> {
         let users = offers(PLAIN).then(|| users::plain_users(&config, listener).ok()).flatten();
         if asked.check(users.as_ref().and_then(|users| users.password(user))).is_ok() {
             let proof = LoginProof::Plain(Arc::downgrade(&config), self.logins.hash(&[password]));
-            return Ok(CallerLogin { caller, proof });
+            return Ok(CallerLogin { caller, proof, accepted_by: by(PLAIN) });
         }
         for mechanism in ScramMechanism::ALL.into_iter().filter(|one| offers(one.name())) {
             let known = self.scram_keys(listener, mechanism, user);
@@ -304,6 +315,7 @@ impl<E: Env> CallerGateway<E> {
                 return Ok(CallerLogin {
                     caller,
                     proof: LoginProof::Scram(mechanism, known.stored_key),
+                    accepted_by: by(mechanism.name()),
                 });
             }
         }

@@ -85,6 +85,8 @@ pub(crate) enum ConnectionEnd {
     SessionOver,
     /// The client asked about delegation tokens, and its user has been deleted or has got another password.
     LoginRevoked,
+    /// The connection exceeds the limit of its address, and does not come from a node.
+    AddressLimit,
     /// A request that cannot be answered.
     Refused(RequestError),
     /// Bytes that are not a request of Kafka's protocol.
@@ -195,9 +197,13 @@ impl<E: Env> ClientConnection<E> {
     }
 
     /// Serves requests until the client leaves, sends something invalid, or the node stops.
-    pub(crate) async fn run(mut self, slot: Option<PendingLogin>) -> ConnectionEnd {
+    pub(crate) async fn run(
+        mut self,
+        slot: Option<PendingLogin>,
+        is_only_for_node: bool,
+    ) -> ConnectionEnd {
         let welcomed = match slot {
-            Some(slot) => Box::pin(self.serve_anonymous(slot)).await,
+            Some(slot) => Box::pin(self.serve_anonymous(slot, is_only_for_node)).await,
             None => Ok(()),
         };
         let end = match welcomed {

@@ -25,6 +25,8 @@ pub(crate) struct GateLimits {
     pub(crate) per_ip_overrides: BTreeMap<IpAddr, usize>,
     /// `listener.name.NAME.max.connections`
     pub(crate) per_listener: BTreeMap<String, usize>,
+    /// A connection beyond the limit of its address may show that it comes from a node.
+    pub(crate) exempts_nodes: bool,
 }
 
 impl GateLimits {
@@ -37,20 +39,11 @@ impl GateLimits {
         GateLimits {
             total: at_least_0(config.listener.max_connections),
             per_ip: at_least_0(config.listener.max_connections_per_ip),
-            per_ip_overrides: per_ip_overrides(&config.listener.max_connections_per_ip_overrides),
+            per_ip_overrides: config.listener.max_connections_per_ip_overrides.limits.clone(),
             per_listener: per_listener.collect(),
+            exempts_nodes: false,
         }
     }
-}
-
-/// Parses a list of `address:count`. Entries with host names are ignored.
-fn per_ip_overrides(text: &str) -> BTreeMap<IpAddr, usize> {
-    let words = text.split(',').filter_map(|word| word.trim().rsplit_once(':'));
-    let parsed = words.filter_map(|(address, count)| {
-        let address: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
-        Some((address.to_canonical(), count.trim().parse().ok()?))
-    });
-    parsed.collect()
 }
 
 /// The reason for closing a new connection.
@@ -134,13 +127,19 @@ impl Gate {
         let limit = state.limits.per_ip_overrides.get(&ip).copied();
         let limit = limit.unwrap_or(state.limits.per_ip);
         let count = state.per_ip.get(&ip).copied().unwrap_or(0);
-        if count >= limit {
+        let is_only_for_node = count >= limit;
+        if is_only_for_node && !state.limits.exempts_nodes {
             return Err(ConnectionRefusal::Address);
         }
         state.per_ip.insert(ip, count + 1);
         state.total += 1;
         *state.per_listener.entry(Arc::clone(listener)).or_default() += 1;
-        Ok(ConnectionPermit { gate: Arc::clone(self), listener: Arc::clone(listener), ip })
+        Ok(ConnectionPermit {
+            gate: Arc::clone(self),
+            listener: Arc::clone(listener),
+            ip,
+            is_only_for_node,
+        })
     }
 
     /// The maximum number of file descriptors that [`Gate::lend`] gives out. It is half of all, so that Kafka's clients keep the
@@ -197,6 +196,8 @@ pub(crate) struct ConnectionPermit {
     gate: Arc<Gate>,
     listener: Arc<str>,
     ip: IpAddr,
+    /// The connection exceeds the limit of its address.
+    pub(crate) is_only_for_node: bool,
 }
 
 impl Drop for ConnectionPermit {

@@ -31,6 +31,8 @@ use crate::node::Node;
 use crate::phase::{NodePhase, PhaseSender, PhaseWatch, reached};
 use crate::security::sasl::SaslSession;
 
+const ADDRESS_LIMIT: &str =
+    "connection closed: its address has as many connections as max.connections.per.ip allows";
 const BACK_OFF_MIN: Duration = Duration::from_millis(10);
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -167,7 +169,7 @@ fn log_rejected(peer: SocketAddr, listener: &str, refusal: ConnectionRefusal) {
             tracing::info!(
                 %peer,
                 listener,
-                "connection closed: its address has as many connections as max.connections.per.ip allows"
+                "{ADDRESS_LIMIT}"
             );
         }
         ConnectionRefusal::Process { is_first: true } => {
@@ -232,7 +234,10 @@ fn admit<E: Env>(
                 encrypt(Arc::clone(listening), tls, newcomer, slot()),
             ))
         }
-        None => start(listening, newcomer, None, kind.wants_login.then(slot)),
+        None => {
+            let is_pending = kind.wants_login || newcomer.permit.is_only_for_node;
+            start(listening, newcomer, None, is_pending.then(slot))
+        }
     }
 }
 
@@ -329,7 +334,7 @@ fn start<E: Env>(
     let connection = ClientConnection::new(node, context, socket, limits, login, phase);
     let listening_of_task = Arc::clone(listening);
     listening.env.spawn_for_client("connection", async move {
-        let end = connection.run(slot).await;
+        let end = connection.run(slot, permit.is_only_for_node).await;
         if let Some(number) = number {
             listening_of_task.node.lifecycle.clients.remove(number);
         }
@@ -370,6 +375,7 @@ fn log_end<E: Env>(node: &Node<E>, peer: SocketAddr, end: ConnectionEnd) {
             %peer,
             "connection closed: too many clients have not logged in yet, and this address has the most of them"
         ),
+        ConnectionEnd::AddressLimit => tracing::info!(%peer, "{ADDRESS_LIMIT}"),
         ConnectionEnd::Refused(error) => tracing::info!(%peer, %error, "connection closed"),
         ConnectionEnd::Frame(error) => tracing::info!(%peer, %error, "connection closed"),
         ConnectionEnd::LoginFailed(failure) => tracing::info!(%peer, %failure, "login failed"),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::issuer::{DOCUMENT_BYTES_MAX, IssuerUrl, complaint};
+use ottla_client::web::WebAddress;
 use ottla_config::parse::text::{self, Unmarked};
 use ottla_config::{Layers, list, secured};
 use ottla_env::{Disk, Env, MonoTime};
@@ -13,6 +14,8 @@ use ottla_sasl::{LoginRefusal, jaas};
 use parking_lot::Mutex;
 
 const URL_KEY: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const TRUSTSTORE_KEY: &str = "ssl.truststore.location";
+const PROVIDER_TRUSTSTORE_KEY: &str = "ottla.console.oidc.truststore.location";
 const UNSECURED_KEY: &str = "ottla.oauthbearer.allow.unsecured";
 
 /// The issuer that a listener trusts. Its settings never change while the node runs.
@@ -24,6 +27,8 @@ pub(crate) struct TokenIssuer {
 
 struct KeyFeed {
     url: IssuerUrl,
+    /// The setting that names the CAs for `url`, for errors.
+    truststore_setting: String,
     refresh: Duration,
     pause_min: Duration,
     pause_max: Duration,
@@ -61,10 +66,11 @@ impl TokenIssuer {
                 format!("OAUTHBEARER needs the keys of the issuer; set {URL_KEY}, or for tests {UNSECURED_KEY}=true")
             });
         };
-        for (claim, is_missing) in
-            [("issuer", rules.issuer.is_none()), ("audience", rules.audiences.is_empty())]
-        {
-            if is_missing && !is_on(own(&format!("allow.unverified.{claim}"))) {
+        for (claim, is_missing, allowing_key) in [
+            ("issuer", rules.issuer.is_none(), "allow.unverified.issuer"),
+            ("audience", rules.audiences.is_empty(), "allow.unverified.audience"),
+        ] {
+            if is_missing && !is_on(own(allowing_key)) {
                 return Err(format!(
                     "OAUTHBEARER would accept tokens of every {claim}; set sasl.oauthbearer.expected.{claim}, \
                      or sasl.oauthbearer.allow.unverified.{claim}=true"
@@ -74,9 +80,25 @@ impl TokenIssuer {
         // As in Kafka, the truststore for the issuer is an option of the login module.
         let module = value("sasl.jaas.config").map(|text| jaas::module(&text)).transpose();
         let module = module.map_err(|fault| format!("sasl.jaas.config: {fault}"))?;
-        let ssl = |key: &str| module.as_ref()?.option(key).map(str::to_owned);
-        let url =
-            IssuerUrl::parse(&url, ssl, disk).map_err(|fault| format!("{URL_KEY}: {fault}"))?;
+        let option = |key: &str| module.as_ref()?.option(key).map(str::to_owned);
+        let has_own_store =
+            [TRUSTSTORE_KEY, "ssl.truststore.certificates"].iter().any(|key| option(key).is_some());
+        let of_provider = if has_own_store { None } else { truststore_of_provider(layers, &url) };
+        let truststore_setting = match of_provider {
+            Some(_) => PROVIDER_TRUSTSTORE_KEY.to_owned(),
+            None => format!(
+                "the option {TRUSTSTORE_KEY} of {}",
+                secured::mechanism_key(listener, OAUTHBEARER, "sasl.jaas.config")
+            ),
+        };
+        let ssl = |key: &str| match (key, &of_provider) {
+            (TRUSTSTORE_KEY, Some(path)) => Some(path.clone()),
+            ("ssl.truststore.type", Some(_)) => Some("PEM".to_owned()),
+            _ => option(key),
+        };
+        let url = IssuerUrl::parse(&url, ssl, disk).map_err(|fault| {
+            format!("{URL_KEY}: {}", fault.replace(TRUSTSTORE_KEY, &truststore_setting))
+        })?;
         let keys = first_keys(disk, &url).map_err(|fault| format!("{URL_KEY}: {url}: {fault}"))?;
         let time = |key| Duration::from_millis(number(key).unsigned_abs().max(1));
         let feed = KeyFeed {
@@ -86,6 +108,7 @@ impl TokenIssuer {
                 time("jwks.endpoint.refresh.ms")
             },
             url,
+            truststore_setting,
             pause_min: time("jwks.endpoint.retry.backoff.ms"),
             pause_max: time("jwks.endpoint.retry.backoff.max.ms"),
             keys: Mutex::new(Arc::new(keys)),
@@ -132,6 +155,7 @@ impl TokenIssuer {
     pub(super) async fn refresh<E: Env>(&self, env: &E) -> Option<String> {
         let feed = self.feed.as_ref()?;
         let fault = feed.fetch_after(env, feed.refresh).await?;
+        let fault = fault.replace(TRUSTSTORE_KEY, &feed.truststore_setting);
         Some(format!("cannot use the token issuer's keys at {}, and retries: {fault}", feed.url))
     }
 }
@@ -146,10 +170,19 @@ pub fn claim_rules(layers: &Layers, listener: &str) -> Result<ClaimRules, String
     let audiences = list::elements(&audiences).into_iter().filter(|one| !one.is_empty());
     let skew_seconds = own("clock.skew.seconds").and_then(|text| text.parse::<i64>().ok());
     let groups_claim = secured::groups_claim(layers, listener);
+    let claims = own("sub.claim.name").unwrap_or_default();
+    let mut claims = list::elements(&claims).into_iter().filter(|one| !one.is_empty());
+    let listed =
+        setting(layers, listener, "ottla.oauthbearer.person.client.ids").unwrap_or_default();
+    let console = layers.set_value("ottla.console.oidc.client.id").map(str::trim);
+    let person_clients = list::elements(&listed).into_iter().chain(console);
     Ok(ClaimRules {
         issuer: own("expected.issuer"),
         audiences: audiences.map(str::to_owned).collect(),
-        user_claim: own("sub.claim.name").ok_or("sasl.oauthbearer.sub.claim.name is empty")?,
+        user_claim: claims.next().ok_or("sasl.oauthbearer.sub.claim.name is empty")?.to_owned(),
+        name_prefix: setting(layers, listener, "ottla.oauthbearer.name.prefix").unwrap_or_default(),
+        fallback_claims: claims.map(str::to_owned).collect(),
+        person_clients: person_clients.map(str::to_owned).collect(),
         is_for_people: groups_claim.is_some()
             || layers.is_set("ottla.console.oidc.issuer")
             || layers
@@ -158,6 +191,16 @@ pub fn claim_rules(layers: &Layers, listener: &str) -> Result<ClaimRules, String
         groups_claim,
         clock_skew_ms: skew_seconds.unwrap_or(0).max(0).saturating_mul(1000),
     })
+}
+
+/// The CAs of the console's provider, unless the keys are at another host, whose certificate may come from another CA.
+fn truststore_of_provider(layers: &Layers, keys_url: &str) -> Option<String> {
+    let origin = |url: &str| WebAddress::parse(url.trim()).map(|address| address.origin());
+    let issuer = layers.set_value("ottla.console.oidc.issuer");
+    if issuer.is_some_and(|issuer| origin(issuer) != origin(keys_url)) {
+        return None;
+    }
+    layers.set_value(PROVIDER_TRUSTSTORE_KEY).map(|path| path.trim().to_owned())
 }
 
 fn setting(layers: &Layers, listener: &str, key: &str) -> Option<String> {

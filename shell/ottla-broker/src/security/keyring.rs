@@ -256,6 +256,10 @@ impl Keyring {
         peer.is_ok_and(|(source, _)| source.login.as_ref().is_some_and(|own| own.user == user))
     }
 
+    pub(crate) fn own_passwords(&self) -> Vec<ottla_client::Login> {
+        self.own_logins().into_iter().filter_map(|own| own.security.login).collect()
+    }
+
     /// The credentials with which this node logs in to brokers and to controllers.
     pub(super) fn own_logins(&self) -> Vec<OwnLogin<'_>> {
         let keys = self.keys.lock();

@@ -6,6 +6,7 @@
 use ottla_client::LoginMechanism;
 use ottla_config::{BrokerConfig, SecurityProtocol, secured};
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::private_fields::NodePrincipal;
 use ottla_sasl::LoginRefusal;
 use ottla_sasl::oauth::TokenHolder;
 use ottla_sasl::scram::ScramMechanism;
@@ -52,12 +53,33 @@ pub(super) fn check_client_ids(config: &BrokerConfig, keyring: &Keyring) -> Resu
 
 /// Whether this node is known to log in to others as a user who is not in `super.users`.
 pub(crate) fn lacks_super_user(config: &BrokerConfig, keyring: &Keyring) -> bool {
-    keyring.own_logins().iter().any(|own| {
-        let is_anonymous = own.listener.protocol == SecurityProtocol::Plaintext;
-        user_of(config, own)
-            .or(is_anonymous.then_some("ANONYMOUS"))
-            .is_some_and(|user| !is_super_user(config, user))
-    })
+    let logins = keyring.own_logins();
+    logins.iter().filter_map(|own| user_of(config, own)).any(|user| !is_super_user(config, &user))
+}
+
+/// The principals as which this node logs in to other nodes. A node that is alone has none.
+pub(crate) fn principals(
+    config: &BrokerConfig,
+    keyring: &Keyring,
+    image: &MetadataImage,
+) -> Vec<NodePrincipal> {
+    if !has_peers(config, Some(image)) {
+        return Vec::new();
+    }
+    let principal = |own: &OwnLogin<'_>| {
+        let user = user_of(config, own);
+        let mechanism = own.security.login.as_ref().map(|login| login.mechanism);
+        NodePrincipal {
+            is_super_user: user.as_ref().is_some_and(|user| is_super_user(config, user)),
+            principal: user.map(|user| format!("User:{user}").into()).unwrap_or_default(),
+            uses_scram: mechanism.is_some_and(|mechanism| mechanism != LoginMechanism::Plain),
+        }
+    };
+    keyring.own_logins().iter().map(principal).collect()
+}
+
+fn has_peers(config: &BrokerConfig, image: Option<&MetadataImage>) -> bool {
+    config.has_peers() || !config.is_broker() || image.is_none_or(|image| image.brokers.len() > 1)
 }
 
 fn is_super_user(config: &BrokerConfig, user: &str) -> bool {
@@ -72,7 +94,8 @@ pub(crate) fn check(
     user: &str,
 ) -> Result<(), LoginRefusal> {
     let logins = keyring.own_logins();
-    if user == "ANONYMOUS" || logins.iter().any(|own| user_of(config, own) == Some(user)) {
+    if user == "ANONYMOUS" || logins.iter().any(|own| user_of(config, own).as_deref() == Some(user))
+    {
         return Err(NAMES_NODE);
     }
     if !is_super_user(config, user) {
@@ -82,9 +105,7 @@ pub(crate) fn check(
     if !config.ottla.oauthbearer_node_client_ids.is_empty() {
         return Err(MAY_NAME_NODE);
     }
-    let has_peers = config.has_peers()
-        || !config.is_broker()
-        || image.is_none_or(|image| image.brokers.len() > 1);
+    let has_peers = has_peers(config, image);
     let has_scram_keys = |mechanism| {
         image.is_none_or(|image| users::scram_credential(image, mechanism, user).is_some())
     };
@@ -109,12 +130,15 @@ pub(crate) fn check(
     if may_be_node { Err(MAY_NAME_NODE) } else { Ok(()) }
 }
 
-fn user_of<'a>(config: &BrokerConfig, own: &'a OwnLogin<'_>) -> Option<&'a str> {
+/// `None` for a certificate, and for a token whose claims are not known.
+fn user_of(config: &BrokerConfig, own: &OwnLogin<'_>) -> Option<String> {
     match &own.security.login {
-        Some(login) => Some(&login.user),
-        None => own.claims.get()?
-            [issuer::claim_rules(&config.layers, &own.listener.name).ok()?.user_claim]
-            .as_str(),
+        Some(login) => Some(login.user.clone()),
+        None if own.listener.protocol == SecurityProtocol::Plaintext => Some("ANONYMOUS".into()),
+        None => {
+            let rules = issuer::claim_rules(&config.layers, &own.listener.name).ok()?;
+            rules.user(own.claims.get()?).ok()
+        }
     }
 }
 

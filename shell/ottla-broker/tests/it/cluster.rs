@@ -56,6 +56,8 @@ mod roles;
 
 mod secured;
 
+mod settings;
+
 mod setups;
 
 mod share_groups;

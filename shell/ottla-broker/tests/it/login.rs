@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker::StartError;
 use ottla_env::Env;
 use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use ottla_protocol::messages::{
@@ -25,6 +26,13 @@ const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
 /// Starts a node with one anonymous listener and one SASL listener.
 async fn start<E: Env>(place: &Place<E>, settings: &[(&str, &str)]) -> Node<E> {
+    try_start(place, settings).await.unwrap_or_else(|error| panic!("{error}"))
+}
+
+async fn try_start<E: Env>(
+    place: &Place<E>,
+    settings: &[(&str, &str)],
+) -> Result<Node<E>, StartError> {
     let listeners = format!("PLAINTEXT://{0}:0,LOGIN://{0}:0", place.ip);
     let own = [
         ("listeners", listeners.as_str()),
@@ -32,7 +40,7 @@ async fn start<E: Env>(place: &Place<E>, settings: &[(&str, &str)]) -> Node<E> {
         ("sasl.enabled.mechanisms", MECHANISMS),
         ("listener.name.login.plain.sasl.jaas.config", USERS),
     ];
-    place.start(&[&own[..], settings].concat()).await
+    place.try_start(&[&own[..], settings].concat()).await
 }
 
 async fn connect<E: Env>(node: &Node<E>) -> Client<E> {

@@ -32,6 +32,7 @@ mod queues;
 mod quorum;
 mod replication;
 mod rights;
+mod settings;
 mod start;
 mod swaps;
 mod tier;

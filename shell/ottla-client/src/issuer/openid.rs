@@ -31,6 +31,13 @@ pub struct ProviderError {
     pub is_temporary: bool,
 }
 
+impl ProviderError {
+    /// Whether the provider may have missed the client's credentials.
+    fn may_concern_client(&self) -> bool {
+        matches!(self.code.as_str(), "invalid_client" | "unauthorized_client" | "invalid_request")
+    }
+}
+
 impl From<String> for ProviderError {
     fn from(message: String) -> ProviderError {
         ProviderError { code: String::new(), message, is_temporary: false }
@@ -97,6 +104,10 @@ impl OpenIdClient {
 
     /// Sends a form to an endpoint, with the client's credentials (RFC 6749, section 2.3.1).
     ///
+    /// A secret goes into the header or into the form, and never into both, because Okta and others refuse that. The metadata does
+    /// not say which way one client must take, or one endpoint. Google and Dex list the header, but read `client_id` only from the
+    /// form of a device request. So that request begins with the form, and a client that is refused tries the other way.
+    ///
     /// # Errors
     /// If the provider refuses, or does not answer.
     pub async fn post<E: Env>(
@@ -106,10 +117,30 @@ impl OpenIdClient {
         endpoint: &str,
         fields: &[(&str, &str)],
     ) -> Result<Value, ProviderError> {
+        let prefers_form =
+            endpoint == "device_authorization_endpoint" && provider.takes_form_login();
+        let uses_header = provider.takes_basic_login() && !prefers_form;
+        let url = provider.endpoint(endpoint)?;
+        match self.post_once(env, url, fields, uses_header).await {
+            Err(first) if self.client_secret.is_some() && first.may_concern_client() => {
+                let second = self.post_once(env, url, fields, !uses_header).await;
+                second.map_err(|second| if second.may_concern_client() { first } else { second })
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn post_once<E: Env>(
+        &self,
+        env: &E,
+        url: &str,
+        fields: &[(&str, &str)],
+        uses_header: bool,
+    ) -> Result<Value, ProviderError> {
         let mut fields = fields.to_vec();
         let mut authorization = String::new();
         match &self.client_secret {
-            Some(secret) if provider.takes_basic_login() => {
+            Some(secret) if uses_header => {
                 let pair = format!("{}:{}", url_encoded(&self.client_id), url_encoded(secret));
                 authorization = format!("Basic {}", STANDARD.encode(pair));
             }
@@ -125,13 +156,7 @@ impl OpenIdClient {
                 .chain(authorization.strip_prefix("Basic "))
                 .chain(self.client_secret.as_deref()),
         );
-        self.fetch(
-            env,
-            provider.endpoint(endpoint)?,
-            Some((&authorization, &form(&fields))),
-            &secrets,
-        )
-        .await
+        self.fetch(env, url, Some((&authorization, &form(&fields))), &secrets).await
     }
 
     /// The result is null if the response is not JSON.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ottla_env::os::OsDisk;
 use ottla_env::{Disk, Env, LockError};
-use ottla_sasl::oauth::WebToken;
+use ottla_sasl::oauth::{ProviderMetadata, WebToken};
 use serde_json::{Value, json};
 
 use super::{DOCUMENT_BYTES_MAX, OpenIdClient, ProviderError};
@@ -143,6 +143,12 @@ impl StoredLogin {
         Ok(())
     }
 
+    /// The scopes that a login asks for.
+    pub fn requested_scope(&self, provider: &ProviderMetadata) -> String {
+        let usual = || provider.scope(&["profile", "email", "groups", "offline_access"]);
+        self.scope.clone().unwrap_or_else(usual)
+    }
+
     /// The unchecked claims of the ID token.
     pub fn claims(&self) -> Value {
         let token = self.id_token.as_deref().and_then(|token| WebToken::parse(token).ok());
@@ -180,7 +186,21 @@ impl StoredLogin {
         login.write(&path)?;
         let provider = login.client.discover(&env).await?;
         let fields = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
-        let tokens = login.client.post(&env, &provider, "token_endpoint", &fields).await?;
+        let mut tokens = login.client.post(&env, &provider, "token_endpoint", &fields).await?;
+        // Some providers send an ID token only for a refresh that names its scope. Others refuse a scope that they have not granted.
+        if !tokens["id_token"].is_string() {
+            let refresh_token =
+                tokens["refresh_token"].as_str().unwrap_or(refresh_token).to_owned();
+            login.refresh_token = Some(refresh_token.clone());
+            login.write(&path)?;
+            let scope = login.requested_scope(&provider);
+            let fields = [
+                ("grant_type", "refresh_token"),
+                ("refresh_token", &refresh_token),
+                ("scope", &scope),
+            ];
+            tokens = login.client.post(&env, &provider, "token_endpoint", &fields).await?;
+        }
         login.take_tokens(&tokens, env.wall_ms())?;
         login.write(&path)?;
         Ok(login.id_token.unwrap_or_default())

@@ -64,7 +64,7 @@ fn compression(target: CompressionTarget) -> (Compression, Option<i32>) {
         CompressionTarget::Producer | CompressionTarget::Uncompressed => (Compression::None, None),
         CompressionTarget::Gzip(level) => (Compression::Gzip, (level != -1).then_some(level)),
         CompressionTarget::Snappy => (Compression::Snappy, None),
-        CompressionTarget::Lz4(level) => (Compression::Lz4, Some(level)),
+        CompressionTarget::Lz4 => (Compression::Lz4, None),
         CompressionTarget::Zstd(level) => (Compression::Zstd, Some(level)),
     }
 }

@@ -206,7 +206,7 @@ fn target() -> impl Strategy<Value = CompressionTarget> {
         CompressionTarget::Uncompressed,
         CompressionTarget::Gzip(-1),
         CompressionTarget::Snappy,
-        CompressionTarget::Lz4(9),
+        CompressionTarget::Lz4,
         CompressionTarget::Zstd(3),
     ])
 }

@@ -26,8 +26,11 @@ mod files;
 mod change;
 mod data_loss;
 mod cluster_state;
+mod ownership;
+mod defaults;
 mod plan;
 mod lockout;
+mod remaining_rights;
 mod schemas;
 mod execution;
 mod export;
@@ -58,15 +61,18 @@ pub struct Apply {
     #[arg(long, requires = "dry_run")]
     exit_code: bool,
     /// Print the cluster as such a file, without passwords.
-    #[arg(long, conflicts_with_all = ["files", "dry_run", "prune", "allow_data_loss", "allow_lockout", "reset_passwords"])]
+    #[arg(long, conflicts_with_all = ["files", "dry_run", "exact", "prune", "allow_data_loss", "allow_lockout", "reset_passwords"])]
     export: bool,
     /// With --export: leave the schemas out, and do not ask the registry.
     #[arg(long, requires = "export", conflicts_with = "files")]
     no_schemas: bool,
-    /// Make changes that cost records or move keys, such as a shorter retention.
+    /// Also remove the settings, ACLs and quotas that the declared topics, queues and users have beyond the files. It deletes no topic.
+    #[arg(long)]
+    exact: bool,
+    /// Make changes that cost records or move keys, such as a shorter retention, and let --prune delete the topics of applications.
     #[arg(long)]
     allow_data_loss: bool,
-    /// Change ACLs even if that may lock out you or the nodes.
+    /// Change ACLs and passwords even if that may lock out you or the nodes.
     #[arg(long)]
     allow_lockout: bool,
     /// Delete the topics, ACLs, quotas and users that begin with this prefix and that the files lack, if they have that section.
@@ -85,7 +91,8 @@ pub fn run(flags: &Apply) -> Exit {
     if flags.export {
         return flags.connection.administer(export::print, flags);
     }
-    let declared = files::read(&flags.files);
+    let mut declared = files::read(&flags.files);
+    declared.read_bare_headings(flags.exact);
     print_lines("warning", &declared.warnings);
     if !declared.errors.is_empty() {
         return refuse(&declared.errors).report();
@@ -95,8 +102,8 @@ pub fn run(flags: &Apply) -> Exit {
 
 async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> CommandResult {
     let state = read_state(admin, declared, flags).await?;
-    let options = PlanOptions { prune: &flags.prune, resets_passwords: flags.reset_passwords };
-    let Plan { changes, mut errors, notes, .. } = Plan::new(declared, &state, &options);
+    let Plan { changes, mut errors, notes, extras, .. } =
+        Plan::new(declared, &state, &flags.plan_options());
     let mut registry = None;
     let mut schemas = SchemaPlan::default();
     if !declared.subjects.is_empty() {
@@ -113,9 +120,15 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
         lines.iter().map(|line| format!("{}\n", escape_control(line))),
     ));
     print_lines("note", &notes);
+    print_lines("note: not in the files, and --exact removes it", &extras);
     print_lines("warning", &schemas.warnings);
+    if flags.exact {
+        print_lines("warning", &remaining_rights::of_missing_sections(admin, declared).await?);
+    }
+    print_lines("warning", &remaining_rights::of_last_acls(admin, &state, &changes).await?);
     errors.append(&mut schemas.errors);
-    let validation = Execution { admin, mode: ExecutionMode::Validate };
+    let mode = if flags.dry_run { ExecutionMode::DryRun } else { ExecutionMode::Validate };
+    let validation = Execution { admin, mode };
     match validation.run(&changes).await {
         // A user who may only read can still compare.
         Err(Failure::Denied(text)) if flags.exit_code => {
@@ -141,7 +154,10 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
         return Err(refuse(&errors));
     }
     let count = format!("{} change{}", lines.len(), if lines.len() == 1 { "" } else { "s" });
-    if lines.is_empty() {
+    if lines.is_empty() && flags.exit_code && !flags.prune.is_empty() && !extras.is_empty() {
+        output::print("the cluster has settings or rights that the files lack\n");
+        return Ok(Exit::Differs);
+    } else if lines.is_empty() {
         output::print("nothing to change\n");
         return Ok(Exit::Done);
     } else if flags.dry_run {
@@ -152,20 +168,7 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
         if let Some(registry) = &registry {
             schemas.carry_out(registry).await?;
         }
-        // The new ACLs may hide things from the caller, so all else is confirmed before them.
-        let (others, acls) =
-            changes.split_at(changes.partition_point(|step| !step.change.is_acl()));
-        let execution = Execution { admin, mode: ExecutionMode::CarryOut };
-        execution.run(others).await?;
-        confirm(admin, declared, flags, |change| !change.is_acl()).await?;
-        execution.run(acls).await?;
-        if flags.allow_lockout || acls.is_empty() {
-            return Ok(());
-        }
-        let only_acls = Declaration { acls: declared.acls.clone(), ..Declaration::default() };
-        confirm(admin, &only_acls, flags, |_| true).await?;
-        warn_of_hidden(admin, declared).await;
-        Ok::<_, Failure>(())
+        carry_out(admin, declared, flags, &changes).await
     };
     applying.await.inspect_err(|_| {
         output::eprint_line("note: a part of the plan may be done; the next run does the rest")
@@ -174,13 +177,54 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
     Ok(Exit::Done)
 }
 
+async fn carry_out(
+    admin: &Admin<OsEnv>,
+    declared: &Declaration,
+    flags: &Apply,
+    changes: &[change::PlanStep],
+) -> CommandResult<()> {
+    // The new ACLs may hide things from the caller, so all else is confirmed before them.
+    let (others, acls) = changes.split_at(changes.partition_point(|step| !step.change.is_acl()));
+    let execution = Execution { admin, mode: ExecutionMode::CarryOut };
+    execution.run(others).await?;
+    confirm(admin, declared, flags, |change| !change.is_acl()).await?;
+    execution.run(acls).await?;
+    if flags.allow_lockout || acls.is_empty() {
+        return Ok(());
+    }
+    let only_acls = Declaration {
+        acls: declared.acls.clone(),
+        principals: declared.principals.clone(),
+        ..Declaration::default()
+    };
+    confirm(admin, &only_acls, flags, |_| true).await?;
+    warn_of_hidden(admin, declared).await;
+    Ok(())
+}
+
+impl Apply {
+    fn plan_options(&self) -> PlanOptions<'_> {
+        PlanOptions {
+            prune: &self.prune,
+            is_exact: self.exact,
+            allows_data_loss: self.allow_data_loss,
+            resets_passwords: self.reset_passwords,
+        }
+    }
+}
+
 async fn read_state(
     admin: &Admin<OsEnv>,
     declared: &Declaration,
     flags: &Apply,
 ) -> CommandResult<ClusterState> {
     let mut state = ClusterState::read(admin, Some(declared)).await?;
-    state.spare_dead_letters(admin, &flags.prune).await?;
+    if !flags.allow_data_loss {
+        state.find_dead_letters(admin, &flags.prune).await?;
+    }
+    if flags.exact {
+        defaults::read(admin, declared, &mut state).await?;
+    }
     Ok(state)
 }
 
@@ -214,7 +258,7 @@ async fn confirm(
         let plan = Plan::new(
             declared,
             &state,
-            &PlanOptions { prune: &flags.prune, resets_passwords: false },
+            &PlanOptions { resets_passwords: false, ..flags.plan_options() },
         );
         let left =
             plan.changes.iter().filter(|step| is_done(&step.change)).map(ToString::to_string);

@@ -13,7 +13,7 @@ use ottla_sasl::oauth::{ClaimedGroups, ProviderMetadata, code_challenge};
 use serde_json::Value;
 
 use super::profiles::{ProfileFile, login_path};
-use super::{ClusterFlags, CommandResult, Failure};
+use super::{ClusterFlags, CommandResult, Failure, principals};
 use crate::exit::Exit;
 use crate::output::{self, escape_control};
 
@@ -68,7 +68,12 @@ pub fn log_in(flags: &LogIn) -> Exit {
             timeout: CHECK_MAX,
             ..ClusterFlags::default()
         };
-        if let Err(failure) = connection.connect(env.clone()).await {
+        let connected = connection.connect(env.clone()).await;
+        let principal = match &connected {
+            Ok(client) => principals::of_caller(client).await.ok().flatten(),
+            Err(_) => None,
+        };
+        if let Err(failure) = connected {
             if matches!(failure.exit(), Exit::CannotConnect | Exit::TimedOut) {
                 output::eprint_line(
                     "note: the login is stored, but the cluster could not check it",
@@ -88,8 +93,10 @@ pub fn log_in(flags: &LogIn) -> Exit {
             )));
         }
         let claims = login.claims();
-        let user =
-            ["preferred_username", "email", "sub"].iter().find_map(|name| claims[name].as_str());
+        let named = principal.as_ref().and_then(|all| all.first()?.principal.strip_prefix("User:"));
+        let user = named.or_else(|| {
+            ["preferred_username", "email", "sub"].iter().find_map(|name| claims[name].as_str())
+        });
         output::print(&format!(
             "{profile} is logged in as {}\n",
             escape_control(user.unwrap_or_default())
@@ -168,10 +175,7 @@ async fn device_flow(
     env.fill_random(&mut random);
     // Keycloak demands PKCE here too, if the client has it. Other providers ignore it.
     let verifier = URL_SAFE_NO_PAD.encode(random);
-    let scope = login
-        .scope
-        .clone()
-        .unwrap_or_else(|| provider.scope(&["profile", "email", "groups", "offline_access"]));
+    let scope = login.requested_scope(provider);
     let fields = [
         ("scope", scope.as_str()),
         ("code_challenge", &code_challenge(&verifier)),

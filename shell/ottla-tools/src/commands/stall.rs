@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_client::{Client, Consumer, CoordinatorKind};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
-use ottla_protocol::Str;
+use ottla_protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
 use super::{CommandResult, Failure};
@@ -37,6 +37,7 @@ impl StallWatch {
     ///
     /// # Errors
     /// If the reader has stood still for the time limit, although it expects records or a partition has no leader that can read it.
+    /// Also if it has lost its right to a topic.
     pub(super) fn check(
         &mut self,
         consumer: &Consumer<OsEnv>,
@@ -48,6 +49,16 @@ impl StallWatch {
             return Ok(());
         }
         self.next_check = now + PAUSE;
+        let is_denied = |topic: &Str| {
+            let code = cluster.topics.get(topic).map(|topic| topic.error_code);
+            code == Some(ErrorCode::TopicAuthorizationFailed.code())
+        };
+        if let Some(at) = consumer.assignment().find(|at| is_denied(&at.topic)) {
+            return Err(Failure::Denied(format!(
+                "you may no longer read the topic {}; check the ACLs of your user and its groups",
+                at.topic
+            )));
+        }
         let leaderless =
             consumer.assignment().filter(|at| cluster.leader(&at.topic, at.partition).is_none());
         let leaderless: Vec<String> = leaderless.take(NAMED_MAX).map(ToString::to_string).collect();

@@ -76,7 +76,7 @@ fn nothing_changes_unless_the_whole_file_is_valid_and_harmless() {
     let (code, shown) =
         apply(&session, "topics: {a.table: {partitions: 9}}", "--allow-data-loss --prune a.");
     assert!(
-        code == 0 && shown.ends_with("delete topic a.log with all its records\n2 changes made\n"),
+        code == 0 && shown.contains("delete topic a.log with all its records\n2 changes made\n"),
         "{shown}"
     );
 }
@@ -98,7 +98,9 @@ fn a_new_queue_needs_no_flag_and_its_dead_letters_are_not_pruned() {
     );
     let (code, shown) = apply(&session, "topics: {}", "--prune dlq");
     assert!(
-        code == 0 && shown.starts_with("nothing to change\nnote: dlq.a takes dead letters"),
+        code == 0
+            && shown
+                .starts_with("nothing to change\nnote: dlq.a has the state or the dead letters"),
         "{shown}"
     );
 }

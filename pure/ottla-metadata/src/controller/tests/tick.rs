@@ -67,6 +67,29 @@ fn unclean_elections_run_for_topics_that_allow_them() {
 }
 
 #[test]
+fn the_interval_decides_when_an_unclean_election_is_tried_again() {
+    for (interval, leader) in [("300000", -1), ("10000", 1)] {
+        let mut world = World::cluster(2);
+        let setting = ottla_config::Setting::flag("unclean.leader.election.interval.ms", interval);
+        let config = BrokerConfig::build(ottla_config::Layers::new([setting])).unwrap();
+        world.soft.config = Arc::new(config);
+        world.topic_on("t", &[&[0, 1]]);
+        world.alter_isr("t", &[0]);
+        world.lose(&[0]);
+        let record = ottla_protocol::messages::ConfigRecord {
+            resource_type: 2,
+            resource_name: "t".into(),
+            name: "unclean.leader.election.enable".into(),
+            value: Some("true".into()),
+            ..Default::default()
+        };
+        world.replay(&record.into());
+        world.wait(30_000, &[1]);
+        assert_eq!(world.led("t").0, leader);
+    }
+}
+
+#[test]
 fn the_loss_of_the_last_isr_member_elects_an_unclean_leader_at_once() {
     let unclean = [("unclean.leader.election.enable", "true")];
     let mut world = World::cluster(2);

@@ -12,7 +12,7 @@ use ottla_protocol::private_fields::BuildName;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::api::context::RequestContext;
-use crate::api::{backup_call, nodes, operations};
+use crate::api::{backup_call, nodes, operations, principals};
 use crate::node::Node;
 
 /// Endpoint type for brokers.
@@ -53,6 +53,7 @@ pub(crate) async fn handle<E: Env>(
             .then(|| NodeBuild::own().name().field())
             .into_iter()
             .chain(backup)
+            .chain(principals::answer(node, context, &request.unknown_tagged_fields))
             .collect(),
         error_message: None,
         endpoint_type: request.endpoint_type,

@@ -81,20 +81,20 @@ impl<E: Env> ControllerChannel<E> {
         let _ = self.env.timeout(KNOWN_MAX, known).await;
     }
 
-    /// The topic as an entry of CreateTopics. This node's defaults are spelled out, because the controller's may differ.
+    /// The topic as an entry of CreateTopics. As in Kafka, a default that is set on this node wins, and the controller supplies the others.
     fn creatable(&self, topic: &NewInternalTopic) -> CreatableTopic {
         let config = self.config.get();
         let live = self.metadata.image().live_brokers().count();
         // The controller chooses the partitions and replicas of the schemas topic itself.
-        let has_defaults = topic.name != topic_name::SCHEMAS;
+        let has_default = |key| topic.name != topic_name::SCHEMAS && config.layers.is_set(key);
         let configured = match topic.replication_factor {
-            -1 if has_defaults => {
+            -1 if has_default("default.replication.factor") => {
                 i16::try_from(config.topic.default_replication_factor).unwrap_or(1)
             }
             factor => factor,
         };
         let num_partitions = match topic.num_partitions {
-            -1 if has_defaults => config.topic.num_partitions,
+            -1 if has_default("num.partitions") => config.topic.num_partitions,
             count => count,
         };
         let configs = topic.configs.iter().map(|(name, value)| CreatableTopicConfig {
@@ -105,7 +105,10 @@ impl<E: Env> ControllerChannel<E> {
         CreatableTopic {
             name: topic.name.clone(),
             num_partitions,
-            replication_factor: config.clamp_replicas(configured, live),
+            replication_factor: match configured {
+                -1 => -1,
+                factor => config.clamp_replicas(factor, live),
+            },
             configs: configs.collect(),
             ..Default::default()
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_env::Env;
 
 use super::{ClientConnection, ConnectionEnd};
+use crate::net::controller_limits::is_of_node;
 use crate::net::intake::FrameError;
 use crate::net::pending_logins::{PendingLogin, SlotLoss};
 use crate::net::report;
@@ -19,9 +20,15 @@ impl<E: Env> ClientConnection<E> {
     pub(super) async fn serve_anonymous(
         &mut self,
         mut slot: PendingLogin,
+        is_only_for_node: bool,
     ) -> Result<(), ConnectionEnd> {
         let env = self.node.env.clone();
         self.socket.set_anonymous(true);
+        if is_only_for_node {
+            slot.during(&env, self.serve_first_of_node())
+                .await
+                .map_err(ConnectionEnd::SlotLost)??;
+        }
         let mut outcome = slot.during(&env, self.until_logged_in()).await;
         // The request may be too large because it carries an OAuth token. It has not been consumed yet, so the login can continue
         // with a higher size limit.
@@ -44,6 +51,18 @@ impl<E: Env> ClientConnection<E> {
         self.socket.set_anonymous(false);
         report::login(&self.node, &self.context);
         Ok(())
+    }
+
+    async fn serve_first_of_node(&mut self) -> Result<(), ConnectionEnd> {
+        loop {
+            match self.socket.next_frame(self.limits.frame_bytes).map_err(ConnectionEnd::Frame)? {
+                Some(frame) if !is_of_node(&frame.bytes) => {
+                    return Err(ConnectionEnd::AddressLimit);
+                }
+                Some(frame) => return Box::pin(self.serve(frame)).await,
+                None => self.acknowledge_and_wait().await?,
+            }
+        }
     }
 
     async fn until_logged_in(&mut self) -> Result<(), ConnectionEnd> {

@@ -17,6 +17,7 @@ fn limits(total: usize, per_ip: usize) -> GateLimits {
         per_ip,
         per_ip_overrides: BTreeMap::from([(AWAY, 1)]),
         per_listener: BTreeMap::from([("B".to_owned(), 1)]),
+        exempts_nodes: false,
     }
 }
 

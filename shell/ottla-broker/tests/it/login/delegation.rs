@@ -10,6 +10,7 @@ use ottla_protocol::{ErrorCode, Str};
 use ottla_sasl::scram::{ClientStart, ScramMechanism};
 
 use super::{authenticate, connect, handshake, is_served, start};
+use crate::settings::outcomes;
 use crate::world::{Client, Node, on_sim};
 
 const SECRET: &str = "delegation.token.secret.key";
@@ -117,5 +118,18 @@ fn an_open_connection_gets_no_token_once_its_password_is_gone() {
             assert!(eve.renew_token(&token.hmac, None).await.is_err());
             assert_eq!(bob.list_tokens().await.unwrap(), [token]);
         });
+    }
+}
+
+#[test]
+fn a_token_lives_as_long_as_the_keys_say() {
+    for key in ["delegation.token.expiry.time.ms", "delegation.token.max.lifetime.ms"] {
+        let works = outcomes(key, ["60000", "10000"], &[(SECRET, "s")], async |place, settings| {
+            let node = start(place, settings).await;
+            let token = as_bob(&node).await.create_token(None, &[], None).await.unwrap();
+            node.env.sleep(Duration::from_secs(30)).await;
+            log_in(&node, &token, async {}).await.is_some()
+        });
+        assert_eq!(works, [true, false], "{key}");
     }
 }

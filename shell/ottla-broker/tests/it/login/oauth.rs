@@ -17,6 +17,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{authenticate, connect, is_served};
+use crate::settings::outcomes;
 use crate::world::{Client, Node, Place, on_sim};
 
 fn pair(key: u8) -> Ed25519KeyPair {
@@ -259,4 +260,34 @@ fn the_client_shows_the_error_of_its_issuer_and_keeps_its_secret() {
             assert!(error.to_string().contains(expected), "{error}");
         }
     });
+}
+
+/// Goal: each key of the checks of a token has its effect. Method: the token has a foreign issuer and audience, and has just expired.
+#[test]
+fn the_keys_decide_which_tokens_count() {
+    let lenient = [
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        ("sasl.oauthbearer.jwks.endpoint.url", "file:/etc/keys"),
+        ("sasl.oauthbearer.allow.unverified.issuer", "true"),
+        ("sasl.oauthbearer.allow.unverified.audience", "true"),
+        ("sasl.oauthbearer.sub.claim.name", "name,sub"),
+    ];
+    for (key, values) in [
+        ("sasl.oauthbearer.allow.unverified.issuer", ["true", "false"]),
+        ("sasl.oauthbearer.allow.unverified.audience", ["true", "false"]),
+        ("sasl.oauthbearer.expected.issuer", ["i", "other"]),
+        ("sasl.oauthbearer.expected.audience", ["a", "other"]),
+        ("sasl.oauthbearer.clock.skew.seconds", ["60", "0"]),
+        ("sasl.oauthbearer.sub.claim.name", ["name,sub", "name"]),
+        ("ottla.oauthbearer.person.client.ids", ["other", "a"]),
+    ] {
+        let accepted = outcomes(key, values, &lenient, async |place, settings| {
+            put_keys(place, &key_set(1));
+            let Ok(node) = super::try_start(place, settings).await else { return false };
+            let expiry = node.env.wall_ms() / 1000 - 5;
+            let claims = json!({"sub": "app", "iss": "i", "aud": "a", "iat": 0, "exp": expiry});
+            show(&mut connect(&node).await, &signed_token(1, claims)).await.is_ok()
+        });
+        assert_eq!(accepted, [true, false], "{key}");
+    }
 }

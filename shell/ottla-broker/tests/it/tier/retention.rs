@@ -31,6 +31,18 @@ fn a_new_leader_with_a_slow_listing_counts_each_byte_once() {
     });
 }
 
+#[test]
+fn the_brokers_limit_of_local_bytes_is_the_default() {
+    for (limit, evicts) in [("-2", false), ("3000", true)] {
+        on_site(ONE, &[("log.local.retention.bytes", limit)], async |site| {
+            site.create(&[TIERED]).await;
+            site.write(20).await;
+            site.sleep(60).await;
+            assert_eq!(site.offset(LOCAL).await > 0, evicts);
+        });
+    }
+}
+
 /// KAFKA-17062: failed uploads counted towards the size of the log for retention.
 #[test]
 fn failed_uploads_do_not_count_as_size() {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_config::providers::{look_up_dynamic, needs_lookup};
-use ottla_config::{BrokerConfig, review};
+use ottla_config::{BrokerConfig, Scope, review};
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, TopicImage};
 
@@ -19,7 +19,9 @@ impl<E: Env> ReplicaDriver<E> {
         let own = (**image.configs.broker(self.node.node_id)).clone();
         let all = (**image.configs.all_brokers()).clone();
         for warning in own.iter().chain(&all).filter_map(|(key, text)| {
-            review::missing_protection(key, text).or_else(|| review::name_in_secret(key, text))
+            review::missing_protection(key, text)
+                .or_else(|| review::name_in_secret(key, text))
+                .or_else(|| review::without_effect(Scope::Broker, key, text))
         }) {
             tracing::warn!("the dynamic setting {warning}");
         }

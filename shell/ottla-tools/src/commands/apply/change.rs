@@ -52,7 +52,9 @@ pub(super) enum Change {
 pub(super) struct SettingChange {
     pub(super) key: String,
     pub(super) old: Option<String>,
-    pub(super) new: String,
+    /// After a reset it is the default, or `None` if that is not known.
+    pub(super) new: Option<String>,
+    pub(super) is_reset: bool,
 }
 
 impl Change {
@@ -98,16 +100,8 @@ impl Display for PlanStep {
                 (format!("change topic {topic}"), vec![format!("replicas {from} -> {to}")])
             }
             Change::Configure(resource, settings) => {
-                let subject = match resource {
-                    Resource::Topic(name) => format!("change topic {name}"),
-                    Resource::Group(name) => format!("change queue {name}"),
-                    Resource::Broker(_) => "change broker".to_owned(),
-                };
-                let line = |SettingChange { key, old, new }: &SettingChange| match old {
-                    Some(old) if old != new && !old.is_empty() => format!("{key} {old} -> {new}"),
-                    _ => format!("{key} {new}"),
-                };
-                (subject, settings.iter().map(line).collect())
+                let subject = format!("change {}", resource_text(resource));
+                (subject, settings.iter().map(ToString::to_string).collect())
             }
             Change::DeleteTopic(name) => {
                 (format!("delete topic {name} with all its records"), Vec::new())
@@ -118,13 +112,10 @@ impl Display for PlanStep {
                 } else {
                     "delete"
                 };
-                let parts = holder.iter().map(|(part, name)| {
-                    format!(" {part} {}", name.as_deref().unwrap_or(DEFAULT_ENTITY))
-                });
                 let limits = limits.iter().map(|(key, limit)| {
                     limit.map_or_else(|| key.to_string(), |limit| format!("{key} {limit}"))
                 });
-                (format!("{verb} quota of{}", String::from_iter(parts)), limits.collect())
+                (format!("{verb} {}", quota_text(holder)), limits.collect())
             }
             Change::SetPassword { name, is_new: true, .. } => {
                 (format!("create user {name}"), Vec::new())
@@ -146,7 +137,35 @@ impl Display for PlanStep {
     }
 }
 
-fn acl_text(acl: &AclBinding) -> String {
+impl Display for SettingChange {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let SettingChange { key, old, new, is_reset } = self;
+        let old = old.as_deref().unwrap_or_default();
+        match new.as_deref().unwrap_or_default() {
+            "" if *is_reset => write!(out, "{key} {old} -> the default"),
+            new if *is_reset => write!(out, "{key} {old} -> the default {new}"),
+            new if old != new && !old.is_empty() => write!(out, "{key} {old} -> {new}"),
+            new => write!(out, "{key} {new}"),
+        }
+    }
+}
+
+pub(super) fn resource_text(resource: &Resource) -> String {
+    match resource {
+        Resource::Topic(name) => format!("topic {name}"),
+        Resource::Group(name) => format!("queue {name}"),
+        Resource::Broker(_) => "broker".to_owned(),
+    }
+}
+
+pub(super) fn quota_text(holder: &QuotaHolder) -> String {
+    let parts = holder
+        .iter()
+        .map(|(part, name)| format!(" {part} {}", name.as_deref().unwrap_or(DEFAULT_ENTITY)));
+    format!("quota of{}", String::from_iter(parts))
+}
+
+pub(super) fn acl_text(acl: &AclBinding) -> String {
     let AclBinding { resource_type, name, pattern_type, principal, host, operation, permission } =
         acl;
     let prefix = if *pattern_type == AclPatternType::Prefixed { "prefix " } else { "" };

@@ -21,8 +21,8 @@ pub(super) struct ClusterState {
     pub(super) topics: BTreeMap<Str, TopicDescription>,
     /// The topics that the files lack, without those of the cluster itself.
     pub(super) other_topics: Vec<Str>,
-    /// Those of `other_topics` that `--prune` must leave.
-    pub(super) spared_topics: BTreeSet<Str>,
+    /// Those of `other_topics` that take dead letters. Only `--prune` asks for them.
+    pub(super) dead_letter_topics: BTreeSet<Str>,
     pub(super) groups: BTreeMap<Str, DescribedSettings>,
     /// The declared queues that get a time to live, and are known not to exist yet.
     pub(super) new_queues: BTreeSet<Str>,
@@ -30,6 +30,8 @@ pub(super) struct ClusterState {
     pub(super) acls: Option<BTreeSet<AclBinding>>,
     pub(super) quotas: BTreeMap<QuotaHolder, BTreeMap<Str, f64>>,
     pub(super) users: BTreeMap<Str, UserListing>,
+    /// The defaults of the keys that `--exact` resets. No key of a topic has the name of a queue's key.
+    pub(super) defaults: BTreeMap<String, String>,
 }
 
 impl ClusterState {
@@ -99,8 +101,8 @@ impl ClusterState {
         Ok(state)
     }
 
-    /// Keeps `--prune` from the topics that take dead letters, because a queue that the caller cannot see may use them.
-    pub(super) async fn spare_dead_letters(
+    /// Finds the topics of `--prune` that take dead letters, because a queue that the caller cannot see may use them.
+    pub(super) async fn find_dead_letters(
         &mut self,
         admin: &Admin<OsEnv>,
         prefixes: &[String],
@@ -120,7 +122,7 @@ impl ClusterState {
                     .get(TAKES_DEAD_LETTERS)
                     .is_some_and(|value| value.eq_ignore_ascii_case("true")),
             };
-            self.spared_topics.extend(takes_dead_letters.then(|| name.clone()));
+            self.dead_letter_topics.extend(takes_dead_letters.then(|| name.clone()));
         }
         Ok(())
     }

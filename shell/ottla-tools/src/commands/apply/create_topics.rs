@@ -49,6 +49,7 @@ fn topic<'a>(entry: &'a str, location: &FileLocation) -> Option<(&'a str, Declar
             replicas,
             settings: settings.into_iter().collect(),
             is_only_created: true,
+            owns_settings: false,
         },
     ))
 }

@@ -11,7 +11,12 @@ pub(super) const TTL_KEY: &str = "ottla.share.ttl.ms";
 
 /// `after` has the settings of the topic or queue with all changes.
 pub(super) fn cost(change: &SettingChange, after: &DescribedSettings) -> Option<String> {
-    let SettingChange { key, new, .. } = change;
+    let key = &change.key;
+    let Some(new) = &change.new else {
+        return (key == "retention.ms" && after.has_policy("delete")).then(|| {
+            format!("the default {key} may be shorter, and reading it needs describe-configs on the cluster")
+        });
+    };
     let old = change.old.as_deref().unwrap_or_default();
     // A negative limit is no limit.
     let limit = |text: &str| {

@@ -1,10 +1,11 @@
 //! The state that files declare, whatever their format.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use ottla_client::admin::{AclBinding, NewTopic, QuotaHolder};
+use ottla_config::{Scope, alter, review};
 use ottla_protocol::Str;
 use ottla_schema::CompatibilityLevel;
 use ottla_schema::SchemaFormat;
@@ -21,6 +22,11 @@ pub(super) struct Declaration {
     pub(super) acls: Option<BTreeMap<AclBinding, FileLocation>>,
     pub(super) quotas: Option<Section<QuotaHolder, BTreeMap<Str, f64>>>,
     pub(super) users: Option<Section<Str, DeclaredUser>>,
+    /// The declared users and groups of users, with or without a password, such as `User:ann`.
+    pub(super) principals: BTreeSet<Str>,
+    /// Whether a file has the heading `acls` or `quotas` with nothing below it.
+    pub(super) has_bare_acls: bool,
+    pub(super) has_bare_quotas: bool,
     pub(super) subjects: Section<String, DeclaredSubject>,
     pub(super) errors: Vec<String>,
     pub(super) warnings: Vec<String>,
@@ -35,6 +41,51 @@ pub(super) struct DeclaredTopic {
     pub(super) settings: DeclaredSettings,
     /// A topic of this name that exists stays as it is.
     pub(super) is_only_created: bool,
+    /// The topic is meant to have no other settings than these.
+    pub(super) owns_settings: bool,
+}
+
+impl Declaration {
+    /// A bare heading of rights is left when their last line is removed, so with `--exact` it is an empty section.
+    pub(super) fn read_bare_headings(&mut self, is_exact: bool) {
+        let is_ignored = [
+            ("acls", self.has_bare_acls && self.acls.is_none()),
+            ("quotas", self.has_bare_quotas && self.quotas.is_none()),
+        ];
+        if is_exact {
+            self.acls = self.acls.take().or(self.has_bare_acls.then(BTreeMap::new));
+            self.quotas = self.quotas.take().or(self.has_bare_quotas.then(BTreeMap::new));
+        } else if !self.principals.is_empty() {
+            let ignored = is_ignored.into_iter().filter(|(_, is_ignored)| *is_ignored);
+            self.warnings.extend(ignored.map(|(name, _)| {
+                format!("the empty section {name} counts only with --exact, or as `{name}: []`")
+            }));
+        }
+    }
+
+    /// Warnings about the settings that a cluster accepts, and then drops or does not use.
+    pub(super) fn idle_settings(&self) -> Vec<String> {
+        let topics =
+            self.topics.iter().flatten().map(|(_, (topic, _))| (Scope::Topic, &topic.settings));
+        let queues = self.queues.values().map(|(settings, _)| (Scope::Group, settings));
+        let mut warnings = Vec::new();
+        for (scope, settings) in topics.chain(queues) {
+            for (key, (value, location)) in settings {
+                let (stored, _) = alter::without_removed([(key.clone(), value.clone())].into());
+                let warning = match Vec::from_iter(stored.into_keys()).join(" and ") {
+                    same if same == *key => review::without_effect(scope, key, value),
+                    none if none.is_empty() => Some(format!(
+                        "{key} has no effect in Ottla, which drops it: Kafka 4.0 has removed it"
+                    )),
+                    others => {
+                        Some(format!("Ottla stores {key} as {others}: Kafka 4.0 has removed it"))
+                    }
+                };
+                warnings.extend(warning.map(|warning| location.error(warning)));
+            }
+        }
+        warnings
+    }
 }
 
 impl DeclaredTopic {
@@ -103,6 +154,7 @@ impl DeclaredTopic {
             replicas: replicas.map(count).transpose()?,
             settings: settings(config)?,
             is_only_created: false,
+            owns_settings: true,
         })
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct Execution<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ExecutionMode {
+    /// Validates for a plan that is only printed, and so needs no passwords.
+    DryRun,
     Validate,
     CarryOut,
 }
@@ -83,7 +85,7 @@ impl Execution<'_> {
     }
 
     fn only_validates(&self) -> bool {
-        self.mode == ExecutionMode::Validate
+        self.mode != ExecutionMode::CarryOut
     }
 
     async fn make(&self, change: &Change) -> CommandResult<()> {
@@ -97,8 +99,11 @@ impl Execution<'_> {
                 replicas::raise(admin, topic, *to, validate_only).await?
             }
             Change::Configure(resource, settings) => {
-                let changes = settings.iter().map(|setting| {
-                    ConfigChange::Set(Str::from(&setting.key), Str::from(&setting.new))
+                let changes = settings.iter().map(|setting| match &setting.new {
+                    Some(new) if !setting.is_reset => {
+                        ConfigChange::Set(Str::from(&setting.key), Str::from(new))
+                    }
+                    _ => ConfigChange::Delete(Str::from(&setting.key)),
                 });
                 admin.alter_configs(resource, &Vec::from_iter(changes), validate_only).await?;
             }
@@ -106,7 +111,7 @@ impl Execution<'_> {
                 self.validate_quota(holder, limits).await?
             }
             Change::AlterQuota(holder, limits) => admin.alter_quotas(holder, limits).await?,
-            Change::SetPassword { name, user, .. } => {
+            Change::SetPassword { name, user, .. } if self.mode != ExecutionMode::DryRun => {
                 let password = files::password(user).map_err(Failure::Input)?;
                 if !validate_only {
                     admin.set_password(name, &password).await?;

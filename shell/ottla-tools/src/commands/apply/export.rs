@@ -75,11 +75,29 @@ pub(super) fn of_state(state: &ClusterState) -> String {
             "queues",
             groups.map(|(name, settings)| format!("  {}:\n{}", scalar(name), config(settings))),
         ),
-        section("users", state.users.keys().map(|name| format!("  {}: {{}}\n", scalar(name)))),
+        section("users", users(state)),
         section("acls", operations.iter().map(|((_, acl), operations)| acl_line(acl, operations))),
         section("quotas", quotas),
     ]
     .concat()
+}
+
+/// Each holder of a right is declared, so that `--exact` revokes the right once its line is removed.
+fn users(state: &ClusterState) -> impl Iterator<Item = String> {
+    let mut kinds = BTreeMap::new();
+    for acl in state.acls.iter().flatten() {
+        match acl.principal.split_once(':') {
+            Some(("User", name)) if !name.is_empty() => _ = kinds.insert(name, "type: external"),
+            Some(("Group", name)) if !name.is_empty() => {
+                _ = kinds.insert(&*acl.principal, "type: group")
+            }
+            _ => {}
+        }
+    }
+    let with_quota = state.quotas.keys().filter_map(|holder| holder.get("user")?.as_deref());
+    kinds.extend(with_quota.map(|name| (name, "type: external")));
+    kinds.extend(state.users.keys().map(|name| (&**name, "")));
+    kinds.into_iter().map(|(name, kind)| format!("  {}: {{{kind}}}\n", scalar(name)))
 }
 
 fn section(name: &str, entries: impl Iterator<Item = String>) -> String {

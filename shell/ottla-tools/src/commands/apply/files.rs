@@ -24,6 +24,7 @@ pub(super) fn read(paths: &[PathBuf]) -> Declaration {
             declared.errors.extend(added.err());
         }
     }
+    declared.warnings.append(&mut declared.idle_settings());
     declared
 }
 
@@ -31,6 +32,11 @@ pub(super) fn add_text(file: &Path, text: &str, declared: &mut Declaration) -> P
     // The parser would take a zero byte for the end of the file.
     if text.contains('\0') {
         return Err(format!("{} has a zero byte; save it as UTF-8", file.display()));
+    }
+    // Its field `kind` is optional.
+    if file.file_stem().is_some_and(|stem| stem.eq_ignore_ascii_case("kustomization")) {
+        declared.warnings.push(format!("{} is left out, and so are its patches; to apply those, use `kustomize build | ottla apply -`", file.display()));
+        return Ok(());
     }
     let documents = yaml::parse(file, text)?;
     if documents.is_empty() {

@@ -30,9 +30,12 @@ pub(super) const DEFAULT_ENTITY: &str = "<default>";
 /// An error in one entry goes to `declared`, and the others are still read.
 pub(super) fn read(document: &YamlNode, declared: &mut Declaration) -> Parsed<()> {
     // A bare heading may be the end of a file that was cut, so it gives `--prune` nothing to delete.
-    let [topics, queues, users, schemas, acls, quotas] = document
-        .fields(["topics", "queues", "users", "schemas", "acls", "quotas"])?
-        .map(|section| section.filter(|node| !node.is_null()));
+    let sections = document.fields(["topics", "queues", "users", "schemas", "acls", "quotas"])?;
+    let [.., acls, quotas] = sections.map(|section| section.is_some_and(YamlNode::is_null));
+    declared.has_bare_acls |= acls;
+    declared.has_bare_quotas |= quotas;
+    let [topics, queues, users, schemas, acls, quotas] =
+        sections.map(|section| section.filter(|node| !node.is_null()));
     let mut each =
         |section: &YamlNode, add: &mut dyn FnMut(&String, &YamlNode) -> Parsed<()>| match section
             .entries()
@@ -60,7 +63,11 @@ pub(super) fn read(document: &YamlNode, declared: &mut Declaration) -> Parsed<()
     }
     if let Some(section) = users {
         let users = declared.users.get_or_insert_default();
-        each(section, &mut |name, node| declare(users, name.into(), user(name, node)?, node));
+        each(section, &mut |name, node| {
+            let (principal, user) = user(name, node)?;
+            declared.principals.insert(principal);
+            user.map_or(Ok(()), |user| declare(users, name.into(), user, node))
+        });
     }
     if let Some(section) = schemas {
         each(section, &mut |name, node| {
@@ -84,11 +91,26 @@ pub(super) fn read(document: &YamlNode, declared: &mut Declaration) -> Parsed<()
     Ok(())
 }
 
+/// The principal of an entry, and the source of its password if it has one.
+fn user(name: &str, node: &YamlNode) -> Parsed<(Str, Option<DeclaredUser>)> {
+    let [source, kind] = node.fields(["password", "type"])?;
+    let principal = Str::from(format!("User:{name}"));
+    match (kind.map_or(Ok("scram"), YamlNode::text)?, source) {
+        ("scram", None) => Ok((principal, Some(DeclaredUser::by_name(name)))),
+        ("scram", Some(source)) => Ok((principal, Some(password(source)?))),
+        ("external", None) => Ok((principal, None)),
+        ("group", None) => {
+            Ok((flags::group_principal(name.strip_prefix("Group:").unwrap_or(name)), None))
+        }
+        _ => {
+            Err(node
+                .error("the type is scram, external or group, and only the first has a password"))
+        }
+    }
+}
+
 /// No error quotes the field `password`, which may hold a secret by mistake.
-fn user(name: &str, node: &YamlNode) -> Parsed<DeclaredUser> {
-    let [Some(password)] = node.fields(["password"])? else {
-        return Ok(DeclaredUser::by_name(name));
-    };
+fn password(password: &YamlNode) -> Parsed<DeclaredUser> {
     match password.fields(["env", "file"]) {
         Ok([Some(variable), None]) => Ok(DeclaredUser::PasswordInVariable(variable.text()?.to_owned())),
         Ok([None, Some(file)]) => Ok(DeclaredUser::PasswordInFile(path(file)?)),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::{AclBinding, Resource};
+use ottla_client::admin::AclBinding;
 use ottla_client::copying::description::{DescribedSettings, TopicDescription};
 use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
 use ottla_protocol::Str;
@@ -10,10 +10,11 @@ use ottla_protocol::acl::{
     AclOperation, AclPatternType, AclPermission, AclResourceType, WILDCARD, check_group_principal,
 };
 
-use super::change::{Change, PlanStep, SettingChange};
+use super::change::{Change, PlanStep, SettingChange, acl_text, quota_text, resource_text};
 use super::cluster_state::{ClusterState, TAKES_DEAD_LETTERS, is_internal};
 use super::data_loss;
 use super::declaration::{Declaration, DeclaredSettings, DeclaredTopic};
+use super::ownership::{DeclaredResource, is_of_application, owns_principal};
 use super::yaml::FileLocation;
 use crate::commands::acl::flags;
 
@@ -23,11 +24,16 @@ pub(super) struct Plan {
     pub(super) changes: Vec<PlanStep>,
     pub(super) errors: Vec<String>,
     pub(super) notes: Vec<String>,
+    /// What the declared topics, queues and users have beyond the files, and `--exact` would remove.
+    pub(super) extras: Vec<String>,
     pub(super) has_invalid_acl: bool,
 }
 
+#[derive(Default)]
 pub(super) struct PlanOptions<'a> {
     pub(super) prune: &'a [String],
+    pub(super) is_exact: bool,
+    pub(super) allows_data_loss: bool,
     pub(super) resets_passwords: bool,
 }
 
@@ -45,13 +51,14 @@ impl Plan {
     ) -> Plan {
         let mut plan = Plan::default();
         let mut metric_names = BTreeMap::new();
-        for (name, (topic, location)) in declared.topics.iter().flatten() {
+        for (name, entry) in declared.topics.iter().flatten() {
+            let (topic, location) = entry;
             if let Some(other) = metric_names.insert(name.replace('.', "_"), name) {
                 plan.errors.push(location.error(format_args!("{name} and {other} differ only in . and _, which Kafka does not allow; rename one")));
             }
             match state.topics.get(name) {
                 Some(_) if topic.is_only_created => {}
-                Some(found) => plan.change_topic(topic, found, location),
+                Some(found) => plan.change_topic(entry, found, state, options),
                 None if is_internal(name) && topic.partitions.is_none() => plan
                     .errors
                     .push(location.error(
@@ -60,41 +67,20 @@ impl Plan {
                 None => plan.create_topic(name, topic, location),
             }
         }
-        for (name, (settings, location)) in &declared.queues {
-            plan.configure(
-                Resource::Group(name.clone()),
-                settings,
-                state.groups.get(name).unwrap_or(&DescribedSettings::default()),
-                location,
-            );
+        let unconfigured = DescribedSettings::default();
+        for (name, entry) in &declared.queues {
+            let found = state.groups.get(name).unwrap_or(&unconfigured);
+            plan.configure(&DeclaredResource::queue(name, entry, found), state, options);
             if state.new_queues.contains(name)
                 && let Some(step) = plan.changes.last_mut()
             {
                 step.cost = None;
             }
-            plan.notes.extend(check_dead_letters(settings, declared, state));
+            plan.notes.extend(check_dead_letters(&entry.0, declared, state));
         }
         plan.compare_quotas(declared, state, options);
         plan.compare_users(declared, state, options);
-        let dead_letter_topics = BTreeSet::from_iter(
-            declared
-                .queues
-                .values()
-                .filter_map(|(settings, _)| Some(settings.get(DEAD_LETTER_TOPIC)?.0.as_str())),
-        );
-        for name in state
-            .other_topics
-            .iter()
-            .filter(|name| options.prunes(name) && !dead_letter_topics.contains(&***name))
-        {
-            if state.spared_topics.contains(name) {
-                plan.notes.push(format!(
-                    "{name} takes dead letters, so it stays; `ottla topic delete` deletes it"
-                ));
-            } else {
-                plan.add(Change::DeleteTopic(name.clone()), None);
-            }
-        }
+        plan.prune_topics(declared, state, options);
         plan.compare_acls(declared, state, options);
         plan.notes.dedup();
         plan
@@ -112,6 +98,29 @@ impl Plan {
         &mut self.changes[at]
     }
 
+    fn prune_topics(
+        &mut self,
+        declared: &Declaration,
+        state: &ClusterState,
+        options: &PlanOptions<'_>,
+    ) {
+        let queues = declared.queues.values();
+        let in_use = queues.filter_map(|(settings, _)| Some(&*settings.get(DEAD_LETTER_TOPIC)?.0));
+        let of_workers =
+            state.groups.values().filter_map(|found| found.values.get(DEAD_LETTER_TOPIC));
+        let in_use = BTreeSet::from_iter(in_use.chain(of_workers.map(String::as_str)));
+        for name in &state.other_topics {
+            let is_spared = state.dead_letter_topics.contains(name) || is_of_application(name);
+            match is_spared && !options.allows_data_loss {
+                _ if !options.prunes(name) || in_use.contains(&**name) => {}
+                true => self.notes.push(format!(
+                    "{name} has the state or the dead letters of an application, so it stays; --allow-data-loss deletes it"
+                )),
+                false => _ = self.add(Change::DeleteTopic(name.clone()), None),
+            }
+        }
+    }
+
     fn create_topic(&mut self, name: &Str, topic: &DeclaredTopic, location: &FileLocation) {
         let new = topic.to_new_topic(name);
         self.add(Change::CreateTopic(new), Some(location)).settings = locations(&topic.settings);
@@ -119,10 +128,12 @@ impl Plan {
 
     fn change_topic(
         &mut self,
-        topic: &DeclaredTopic,
+        entry: &(DeclaredTopic, FileLocation),
         found: &TopicDescription,
-        location: &FileLocation,
+        state: &ClusterState,
+        options: &PlanOptions<'_>,
     ) {
+        let (topic, location) = entry;
         let name = &found.name;
         let too_few = |what: &str, count: usize| {
             location.error(format_args!("{name} has {count} {what}, and cannot get fewer; write {count}, or leave the field out"))
@@ -140,7 +151,7 @@ impl Plan {
             }
             _ => {}
         }
-        self.configure(Resource::Topic(name.clone()), &topic.settings, &found.settings, location);
+        self.configure(&DeclaredResource::topic(name, entry, &found.settings), state, options);
         match topic.partitions {
             Some(to) if to as usize > found.partitions => {
                 let cost =
@@ -161,30 +172,51 @@ impl Plan {
     /// A value that only equals the brokers' default is set too, so that it stays if the default changes.
     fn configure(
         &mut self,
-        resource: Resource,
-        settings: &DeclaredSettings,
-        found: &DescribedSettings,
-        location: &FileLocation,
+        owner: &DeclaredResource<'_>,
+        state: &ClusterState,
+        options: &PlanOptions<'_>,
     ) {
-        let changes = settings.iter().map(|(key, (new, _))| SettingChange {
+        let DeclaredResource { resource, settings, found, location, .. } = owner;
+        let change = |key: &String, new: Option<&String>, is_reset| SettingChange {
             key: key.clone(),
             old: found.values.get(key).cloned(),
-            new: new.clone(),
-        });
-        let is_set = |change: &SettingChange| {
-            found.own.contains(&change.key)
-                && change.old.as_ref().is_some_and(|old| data_loss::is_same(old, &change.new))
+            new: new.cloned(),
+            is_reset,
         };
-        let changes = Vec::from_iter(changes.filter(|change| !is_set(change)));
+        let is_set = |key: &String, new: &str| {
+            found.own.contains(key)
+                && found.values.get(key).is_some_and(|old| data_loss::is_same(old, new))
+        };
+        let missing = settings.iter().filter(|(key, (new, _))| !is_set(key, new));
+        let mut changes =
+            Vec::from_iter(missing.map(|(key, (new, _))| change(key, Some(new), false)));
+        let text = |key: &String| {
+            let value = found.values.get(key).map_or("", String::as_str);
+            format!("{}: {key} {value}", resource_text(resource))
+        };
+        if options.is_exact {
+            changes
+                .extend(owner.extra_keys().map(|key| change(key, state.defaults.get(key), true)));
+        } else {
+            self.extras.extend(owner.extra_keys().map(text));
+        }
+        self.notes.extend(owner.worker_keys().map(|key| {
+            format!(
+                "{} stays, because a worker may have set it; declare the value that you want",
+                text(key)
+            )
+        }));
         if changes.is_empty() {
             return;
         }
-        let mut after = found.clone();
-        after.values.extend(changes.iter().map(|change| (change.key.clone(), change.new.clone())));
+        let mut after = DescribedSettings::clone(found);
+        after
+            .values
+            .extend(changes.iter().filter_map(|one| Some((one.key.clone(), one.new.clone()?))));
         let cost_of =
             |change: &SettingChange| Some((change.key.clone(), data_loss::cost(change, &after)?));
         let (costly_keys, costs): (Vec<_>, Vec<_>) = changes.iter().filter_map(cost_of).unzip();
-        let step = self.add(Change::Configure(resource, changes), Some(location));
+        let step = self.add(Change::Configure(resource.clone(), changes), Some(location));
         step.settings = locations(settings);
         step.cost = (!costs.is_empty()).then(|| costs.join(", and "));
         step.costly_keys = costly_keys;
@@ -209,13 +241,23 @@ impl Plan {
         }
         for (holder, limits) in &state.quotas {
             let owner = holder.get("user").or(holder.values().next()).and_then(Option::as_ref);
-            if !quotas.contains_key(holder) && owner.is_some_and(|name| options.prunes(name)) {
-                self.add(
-                    Change::AlterQuota(
-                        holder.clone(),
-                        limits.keys().map(|key| (key.clone(), None)).collect(),
-                    ),
-                    None,
+            let in_files = quotas.get(holder).map(|(limits, _)| limits);
+            let is_pruned = in_files.is_none() && owner.is_some_and(|name| options.prunes(name));
+            let user = holder.get("user").and_then(Option::as_ref);
+            let is_owned = in_files.is_some()
+                || user.is_some_and(|name| {
+                    owns_principal(declared, options.prune, &format!("User:{name}"))
+                });
+            let extras =
+                limits.iter().filter(|(key, _)| in_files.is_none_or(|own| !own.contains_key(*key)));
+            if is_pruned || is_owned && options.is_exact {
+                let deleted = Vec::from_iter(extras.map(|(key, _)| (key.clone(), None)));
+                if !deleted.is_empty() {
+                    self.add(Change::AlterQuota(holder.clone(), deleted), None);
+                }
+            } else if is_owned {
+                self.extras.extend(
+                    extras.map(|(key, limit)| format!("{}: {key} {limit}", quota_text(holder))),
                 );
             }
         }
@@ -286,20 +328,50 @@ impl Plan {
             self.add(Change::CreateAcl(acl.clone()), Some(location));
         }
         self.errors.dedup();
-        let is_pruned = |acl: &&AclBinding| {
-            acl.resource_type != AclResourceType::Cluster
-                && options.prunes(&acl.name)
-                && !acls.contains_key(acl)
-        };
-        for acl in found.iter().filter(is_pruned) {
-            if acl.permission == AclPermission::Deny {
+        self.remove_acls(declared, found, options);
+    }
+
+    /// A denial may come from those who guard the resource, so it goes only with the resource's prefix.
+    fn remove_acls(
+        &mut self,
+        declared: &Declaration,
+        found: &BTreeSet<AclBinding>,
+        options: &PlanOptions<'_>,
+    ) {
+        let Some(acls) = &declared.acls else { return };
+        let named = BTreeSet::from_iter(acls.keys().map(|acl| &acl.principal));
+        let mut of_others = BTreeMap::<_, usize>::new();
+        let mut undeclared = Vec::from_iter(found.iter().filter(|acl| !acls.contains_key(acl)));
+        // The caller may lose its right to delete ACLs with one of the cluster.
+        undeclared.sort_by_key(|acl| acl.resource_type == AclResourceType::Cluster);
+        for acl in undeclared {
+            let is_denial = acl.permission == AclPermission::Deny;
+            if acl.resource_type != AclResourceType::Cluster && options.prunes(&acl.name) {
+                self.notes.extend(is_denial.then(|| {
+                    format!(
+                        "a denial is deleted, so {} may get more rights on {}",
+                        acl.principal, acl.name
+                    )
+                }));
+                self.add(Change::DeleteAcl(acl.clone()), None);
+            } else if !owns_principal(declared, options.prune, &acl.principal) {
+                if named.contains(&acl.principal) {
+                    *of_others.entry(&acl.principal).or_default() += 1;
+                }
+            } else if is_denial {
                 self.notes.push(format!(
-                    "a denial is deleted, so {} may get more rights on {}",
-                    acl.principal, acl.name
+                    "{} is not in the files, and stays; only --prune with its resource, or `ottla acl delete`, removes a denial",
+                    acl_text(acl)
                 ));
+            } else if options.is_exact {
+                self.add(Change::DeleteAcl(acl.clone()), None);
+            } else {
+                self.extras.push(format!("ACL: {}", acl_text(acl)));
             }
-            self.add(Change::DeleteAcl(acl.clone()), None);
         }
+        self.notes.extend(of_others.iter().map(|(principal, count)| {
+            format!("{principal} has ACLs that are not in the files ({count}); they stay, unless you declare it below users and use --exact")
+        }));
     }
 }
 

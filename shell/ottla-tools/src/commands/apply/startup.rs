@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_client::Admin;
 use ottla_client::admin::{NewTopic, Resource};
+use ottla_client::{Admin, Login, LoginMechanism};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::acl::AclResourceType;
+use ottla_protocol::private_fields::NodePrincipal;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::change::{Change, PlanStep};
@@ -37,6 +38,12 @@ pub struct StartupApply {
     schema_fault: Option<String>,
     /// Other nodes may have their rights only from `allow.everyone.if.no.acl.found`.
     pub has_open_peers: bool,
+    /// The logins with which this node reaches others. A file must not give their users another password.
+    pub own_logins: Vec<Login>,
+    /// The principals that this node has at others. A file must leave them `cluster-action`.
+    pub own_principals: Vec<NodePrincipal>,
+    /// What the declared topics, queues and users have beyond the files.
+    pub extras: Vec<String>,
     /// The declared topics that may not exist yet: at first all, and after a pass those that the controller has rejected.
     pub waiting_topics: Vec<NewTopic>,
     /// The fields of the files that have no effect.
@@ -94,6 +101,9 @@ impl StartupApply {
             pending_schemas: None,
             schema_fault: None,
             has_open_peers: false,
+            own_logins: Vec::new(),
+            own_principals: Vec::new(),
+            extras: Vec::new(),
             waiting_topics,
             warnings,
         })
@@ -123,6 +133,19 @@ impl StartupApply {
             .differences
             .push("a change does not last; all nodes need the same files".to_owned());
         outcome
+    }
+
+    /// Forgets the extras that are gone. It adds none, so that the node comes to rest, and it changes nothing in the cluster.
+    pub async fn recheck_extras(&mut self, admin: &Admin<OsEnv>) {
+        let sources = self.sources.clone();
+        if let Ok((declared, _)) = admin.client().env().run_blocking(move || sources.read()).await
+            && declared.errors.is_empty()
+            && let Ok(state) = ClusterState::read(admin, Some(&declared)).await
+        {
+            let left =
+                BTreeSet::from_iter(Plan::new(&declared, &state, &PlanOptions::default()).extras);
+            self.extras.retain(|extra| left.contains(extra));
+        }
     }
 
     async fn pass(
@@ -222,21 +245,32 @@ impl StartupApply {
         for (name, (topic, _)) in declared.topics.iter_mut().flatten() {
             topic.is_only_created &= !self.rejected_topics.contains(name);
         }
+        self.extras = Plan::new(declared, state, &PlanOptions::default()).extras;
         // Each turn takes something out of the declaration. Without it, another setting may begin to cost records.
         let mut plan = loop {
-            let plan =
-                Plan::new(declared, state, &PlanOptions { prune: &[], resets_passwords: false });
+            let plan = Plan::new(declared, state, &PlanOptions::default());
             let count = differences.len();
             differences.extend(plan.changes.iter().filter_map(|step| withdraw(step, declared)));
             if differences.len() == count {
                 break plan;
             }
         };
-        if self.has_open_peers
-            && let Some(risk) = lockout::check_nodes(state, &plan.changes)
-        {
-            plan.errors
-                .push(format!("{risk}; until then, every client may administer the cluster"));
+        plan.changes.retain(|step| {
+            let risk = self.check_password(step);
+            let is_safe = risk.is_none();
+            plan.errors.extend(risk);
+            is_safe
+        });
+        let closing = self
+            .has_open_peers
+            .then(|| lockout::check_first_acl(state, &plan.changes, Some(&self.own_principals)));
+        let closing = closing
+            .flatten()
+            .map(|risk| format!("{risk}; until then, every client may administer the cluster"));
+        if let Some(risk) = closing.or_else(|| {
+            lockout::check_node_rights(state, &plan.changes, Some(&self.own_principals))
+        }) {
+            plan.errors.push(risk);
             plan.changes.retain(|step| !matches!(&step.change, Change::CreateAcl(acl) if acl.resource_type == AclResourceType::Cluster));
         }
         if self.pending.is_none() {
@@ -260,6 +294,19 @@ impl StartupApply {
         );
         self.pending = Some(steps.iter().map(identity).collect());
         steps
+    }
+
+    /// A stored password wins over the one in the nodes' settings, so the other nodes could no longer log in.
+    fn check_password(&self, step: &PlanStep) -> Option<String> {
+        let Change::SetPassword { name, user, .. } = &step.change else { return None };
+        let mut own = self.own_logins.iter().filter(|own| *own.user == **name);
+        let differs = own.any(|own| {
+            own.mechanism != LoginMechanism::Plain
+                && files::password(user).is_ok_and(|password| password != own.password)
+        });
+        differs.then(|| step.error(format_args!(
+            "{name} is the user as which the nodes log in to each other, and another password would end that login; give it the password of sasl.jaas.config"
+        )))
     }
 
     async fn apply_schemas(

@@ -34,7 +34,7 @@ pub(super) fn read(document: &YamlNode, declared: &mut Declaration) -> Parsed<()
             declare(
                 declared.topics.get_or_insert_default(),
                 Str::copy_from(name),
-                DeclaredTopic::read(fields)?,
+                DeclaredTopic { owns_settings: !is_paused, ..DeclaredTopic::read(fields)? },
                 spec.unwrap_or(kind),
             )?;
         }
@@ -89,6 +89,7 @@ fn read_user(name: &str, spec: &YamlNode, declared: &mut Declaration) -> Parsed<
             _ => return Err(node.error("the type is scram-sha-512, tls or tls-external")),
         }
     }
+    declared.principals.insert(format!("User:{user}").into());
     if let Some(node) = authorization {
         let [_, rules] = node.fields(["type", "acls"])?;
         declared.acls.get_or_insert_default();

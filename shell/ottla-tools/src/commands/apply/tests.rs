@@ -9,6 +9,8 @@ use ottla_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResour
 
 use super::*;
 
+mod removals;
+
 /// The errors of the file, or else the lines and the errors of its plan.
 fn plan(text: &str, state: &ClusterState, prune: &[String]) -> Vec<String> {
     let mut declared = Declaration::default();
@@ -17,7 +19,7 @@ fn plan(text: &str, state: &ClusterState, prune: &[String]) -> Vec<String> {
     if !declared.errors.is_empty() {
         return declared.errors;
     }
-    let plan = Plan::new(&declared, state, &PlanOptions { prune, resets_passwords: false });
+    let plan = Plan::new(&declared, state, &PlanOptions { prune, ..PlanOptions::default() });
     plan.changes
         .iter()
         .map(ToString::to_string)
@@ -117,8 +119,7 @@ fn the_variable_of_older_compose_files_is_read_as_they_write_it() {
     {
         let mut declared = Declaration::default();
         let errors = create_topics::read(text, separators, &mut declared);
-        let plan =
-            Plan::new(&declared, &empty(), &PlanOptions { prune: &[], resets_passwords: false });
+        let plan = Plan::new(&declared, &empty(), &PlanOptions::default());
         assert_eq!(
             Vec::from_iter(plan.changes.iter().map(ToString::to_string).chain(errors)),
             [
@@ -154,10 +155,9 @@ fn a_first_acl_on_the_cluster_must_let_the_nodes_in() {
             &mut declared,
         )
         .unwrap();
-        let plan =
-            Plan::new(&declared, &empty(), &PlanOptions { prune: &[], resets_passwords: false });
+        let plan = Plan::new(&declared, &empty(), &PlanOptions::default());
         assert_eq!(
-            lockout::check_nodes(&empty(), &plan.changes).is_some(),
+            lockout::check_first_acl(&empty(), &plan.changes, None).is_some(),
             is_risky,
             "{operations}"
         );

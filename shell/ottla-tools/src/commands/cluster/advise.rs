@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use ottla_client::Admin;
-use ottla_client::admin::{AclFilter, ClusterStatus, Resource};
-use ottla_config::{Layers, Setting};
+use ottla_client::admin::{AclFilter, ClusterStatus, ConfigEntry, ConfigSource, Resource};
+use ottla_client::client::Target;
+use ottla_config::{Layers, Setting, overridden_settings};
 use ottla_env::os::OsEnv;
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use serde_json::json;
 
 use super::{CommandResult, Format, facts};
@@ -55,20 +58,38 @@ pub(super) async fn risks(
 ) -> CommandResult<Vec<SetupRisk>> {
     let up = facts::responsive_brokers(status);
     let topics = facts::topics(admin, &up, |_| true).await?;
+    let has_own_controllers =
+        status.nodes.iter().any(|node| node.is_voter && node.broker.is_none());
+    let replicas = if has_own_controllers { default_replicas(admin).await? } else { None };
+    let controller_has_one_replica = replicas.map(|replicas| replicas == 1);
     let mut nodes = BTreeMap::new();
     for node in &status.nodes {
         let mut settings = None;
+        let mut overridden = Vec::new();
         if up.contains(&node.id) {
-            let entries =
-                admin.describe_configs(&Resource::Broker(Some(node.id))).await?.into_iter();
-            let set = entries.filter_map(|entry| Some(Setting::flag(&*entry.name, &*entry.value?)));
+            let entries = admin.describe_configs(&Resource::Broker(Some(node.id))).await?;
+            overridden = overridden_settings(&layers_of(&entries), node.id);
+            let set = entries
+                .into_iter()
+                .filter_map(|entry| Some(Setting::flag(&*entry.name, &*entry.value?)));
             settings = Some(Layers::new(set));
         }
         let rack = node.rack.clone();
         let address = node.address.clone();
         let is_broker = node.broker.is_some();
         let is_voter = node.is_voter;
-        nodes.insert(node.id, AdvisedNode { is_broker, is_voter, rack, address, settings });
+        nodes.insert(
+            node.id,
+            AdvisedNode {
+                is_broker,
+                is_voter,
+                rack,
+                address,
+                settings,
+                overridden,
+                controller_has_one_replica,
+            },
+        );
     }
     let acls = match admin.list_acls(&AclFilter::default()).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
@@ -77,6 +98,42 @@ pub(super) async fn risks(
     let mut risks = rules::risks(&nodes, &topics);
     risks.extend(rules::of_groups(&nodes, &acls));
     Ok(risks)
+}
+
+/// Brokers do not show the settings of a controller, but it tells its default when it validates a topic. `None` if it refuses that.
+async fn default_replicas(admin: &Admin<OsEnv>) -> CommandResult<Option<i16>> {
+    let topic = CreatableTopic {
+        name: "-any-new-topic-".into(),
+        num_partitions: 1,
+        replication_factor: -1,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: 5000,
+        validate_only: true,
+        ..Default::default()
+    };
+    let answer = admin.client().retry(Target::Controller, &request, |_| Ok(())).await?;
+    Ok(answer
+        .topics
+        .iter()
+        .find(|topic| topic.error_code == 0 && topic.replication_factor > 0)
+        .map(|topic| topic.replication_factor))
+}
+
+/// A broker's own settings and the stored ones, as far as it shows their values.
+fn layers_of(entries: &[ConfigEntry]) -> Layers {
+    let from = |wanted: ConfigSource| {
+        let synonyms = entries.iter().flat_map(|entry| &entry.synonyms);
+        let found = synonyms.filter(move |(.., source)| *source == wanted);
+        found.filter_map(|(key, value, _)| Some((key.to_string(), value.as_ref()?.to_string())))
+    };
+    let own = from(ConfigSource::StaticBroker).map(|(key, value)| Setting::flag(key, value));
+    Layers::new(own).with_dynamic(
+        from(ConfigSource::DynamicBroker).collect(),
+        from(ConfigSource::DynamicDefaultBroker).collect(),
+    )
 }
 
 fn text(one: &SetupRisk) -> String {

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client::admin::{AclBinding, AclPermission};
 use ottla_client::cluster::Partition;
 use ottla_config::secured::{self, PeerListener};
-use ottla_config::{HostPort, Layers, SecurityProtocol, http_addresses, is_loopback, list};
+use ottla_config::{
+    HostPort, Layers, OverriddenSetting, SecurityProtocol, http_addresses, is_loopback, list,
+};
 use ottla_protocol::acl::GROUP_PREFIX;
 
 use super::facts::TopicsWithMinIsr;
@@ -19,6 +21,9 @@ pub(super) struct AdvisedNode {
     pub(super) address: Option<String>,
     /// The node's configuration. It is `None` unless the node is a broker that responds.
     pub(super) settings: Option<Layers>,
+    pub(super) overridden: Vec<OverriddenSetting>,
+    /// For a broker that is no controller: whether the controller gives a new topic one replica by default, if it has told that.
+    pub(super) controller_has_one_replica: Option<bool>,
 }
 
 /// One kind of risk, with the topics or nodes that have it.
@@ -33,7 +38,8 @@ type AdvisedNodes = BTreeMap<i32, AdvisedNode>;
 
 /// The risks, the worst first.
 pub(super) fn risks(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> Vec<SetupRisk> {
-    let mut all = of_topics(nodes, topics);
+    let mut all = vec![of_stored_values(nodes)];
+    all.extend(of_topics(nodes, topics));
     all.extend(of_quorum(nodes));
     all.extend(of_racks(nodes, topics));
     all.extend(of_defaults(nodes));
@@ -68,6 +74,21 @@ pub(super) fn of_groups(
         },
     ];
     risks.into_iter().filter(|risk| !risk.places.is_empty())
+}
+
+/// It comes first, because the operator believes that these settings hold, and they may cause other risks.
+fn of_stored_values(nodes: &AdvisedNodes) -> SetupRisk {
+    let overridden = || nodes.values().flat_map(|node| &node.overridden);
+    let places = overridden().map(|one| {
+        let OverriddenSetting { own, stored_key, stored_value, .. } = one;
+        format!("{stored_key}={stored_value} (not {}={})", own.key, own.value)
+    });
+    let advice = BTreeSet::from_iter(overridden().map(OverriddenSetting::advice));
+    SetupRisk {
+        risk: "values that the cluster stores override the settings of nodes",
+        places: BTreeSet::from_iter(places).into_iter().collect(),
+        fix: Vec::from_iter(advice).join(";\n  "),
+    }
 }
 
 fn of_topics(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> Vec<SetupRisk> {
@@ -159,13 +180,29 @@ fn of_defaults(nodes: &AdvisedNodes) -> Option<SetupRisk> {
         "transaction.state.log.replication.factor",
     ];
     let is_one = |key: &&str| {
-        let mut all = nodes.values().filter_map(|node| node.settings.as_ref()?.set_value(key));
-        all.any(|value| value.trim() == "1")
+        let is_named =
+            |node: &&AdvisedNode| node.overridden.iter().any(|one| one.stored_key == *key);
+        let mut others = nodes.values().filter(|node| !is_named(node));
+        others.any(|node| {
+            let is_one = |value: &str| value.trim() == "1";
+            let shown =
+                node.settings.as_ref().and_then(|all| all.set_value(key)).is_some_and(is_one);
+            match (*key, node.controller_has_one_replica) {
+                ("default.replication.factor", Some(has_one)) => has_one,
+                _ => shown,
+            }
+        })
+    };
+    let stored = match is_one(&"min.insync.replicas") {
+        true => {
+            ", and run `ottla config set min.insync.replicas=2`, because the cluster stores that key"
+        }
+        false => "",
     };
     (nodes.values().filter(|node| node.is_broker).count() > 1).then(|| SetupRisk {
         risk: "new topics will rely on one replica",
         places: KEYS.into_iter().filter(is_one).map(|key| format!("{key}=1")).collect(),
-        fix: "set the replication factors to 3 and the others to 2, on every node".to_owned(),
+        fix: format!("set the replication factors to 3 and the others to 2, on every node, also on controllers{stored}"),
     })
 }
 
@@ -260,7 +297,7 @@ mod tests {
             is_voter: true,
             rack: Some(id.to_string()),
             settings: Some(settings.clone()),
-            address: None,
+            ..AdvisedNode::default()
         };
         (1..=3).map(|id| (id, node(id))).collect()
     }
@@ -311,6 +348,20 @@ mod tests {
         );
         nodes.values_mut().for_each(|node| node.rack = None);
         assert_eq!(found(&nodes, &topics), [""; 0]);
+    }
+
+    #[test]
+    fn a_stored_value_that_wins_is_named_instead_of_the_advice_that_was_followed() {
+        let mut nodes = safe_nodes(&[("min.insync.replicas", "1")]);
+        assert!(risks(&nodes, &vec![])[0].fix.contains("`ottla config set min.insync.replicas=2`"));
+        let stored = [("min.insync.replicas".to_owned(), "1".to_owned())];
+        let layers = Layers::new([Setting::flag("min.insync.replicas", "2")]);
+        let layers = layers.with_dynamic(Default::default(), stored.into());
+        for (id, node) in &mut nodes {
+            node.overridden = ottla_config::overridden_settings(&layers, *id);
+        }
+        let expected = "values that the cluster: min.insync.replicas=1 (not min.insync.replicas=2)";
+        assert_eq!(found(&nodes, &vec![]), [expected]);
     }
 
     #[test]

@@ -1,0 +1,43 @@
+//! Asks the brokers for the principals of the caller and of the nodes. Apache Kafka, and Ottla before 0.7.0, do not tell them.
+
+use ottla_client::client::Target;
+use ottla_client::{Client, Error};
+use ottla_env::os::OsEnv;
+use ottla_protocol::RawTaggedField;
+use ottla_protocol::messages::DescribeClusterRequest;
+use ottla_protocol::private_fields::{CallerPrincipal, NodePrincipal};
+
+use super::CommandResult;
+
+/// The caller's own principal, and then those of its groups.
+pub(super) async fn of_caller(
+    client: &Client<OsEnv>,
+) -> CommandResult<Option<Vec<CallerPrincipal>>> {
+    Ok(CallerPrincipal::among(&ask(client, Target::Any).await?))
+}
+
+/// The principals as which the live brokers log in to other nodes. `None` if one of them does not tell.
+pub(super) async fn of_nodes(client: &Client<OsEnv>) -> CommandResult<Option<Vec<NodePrincipal>>> {
+    let mut all = Vec::new();
+    for id in client.cluster().brokers.keys() {
+        let Some(own) = NodePrincipal::among(&ask(client, Target::Broker(*id)).await?) else {
+            return Ok(None);
+        };
+        all.extend(own);
+    }
+    Ok(Some(all))
+}
+
+async fn ask(client: &Client<OsEnv>, target: Target) -> CommandResult<Vec<RawTaggedField>> {
+    match client.version::<DescribeClusterRequest>(target).await {
+        Err(error) if !error.is_retriable() => return Ok(Vec::new()),
+        _ => {}
+    }
+    let unknown_tagged_fields = vec![CallerPrincipal::question(), NodePrincipal::question()];
+    let request = DescribeClusterRequest { unknown_tagged_fields, ..Default::default() };
+    let answered = client.retry(target, &request, |response| {
+        let message = response.error_message.as_deref();
+        Error::check(response.error_code, || "describe the cluster".to_owned(), message)
+    });
+    Ok(answered.await?.unknown_tagged_fields)
+}
