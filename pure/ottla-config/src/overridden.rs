@@ -50,11 +50,14 @@ pub fn overridden_settings(layers: &Layers, node_id: i32) -> Vec<OverriddenSetti
             false => layers.shown(key, text.trim()),
         };
         let own = Setting { value: shown(&own.key, &own.value), ..own.clone() };
-        let command = match key.as_str() {
-            _ if is_of_broker => format!("ottla config unset {key} --broker {node_id}"),
-            // The first controller stores this key, and it cannot be removed (KIP-966).
-            "min.insync.replicas" => format!("ottla config set {key}={}", own.value),
-            _ => format!("ottla config unset {key}"),
+        // Removing the stored value would uncover others: that of the cluster, or the defaults of the other nodes.
+        let change = match def.sensitive() {
+            true => format!("unset {key}"),
+            false => format!("set {}", shell_word(&format!("{key}={}", shown(key, &wanted)))),
+        };
+        let command = match is_of_broker {
+            true => format!("ottla config {change} --broker {node_id}"),
+            false => format!("ottla config {change}"),
         };
         let stored_value = shown(key, value);
         let harm = harm(def.name, &wanted, value);
@@ -64,17 +67,14 @@ pub fn overridden_settings(layers: &Layers, node_id: i32) -> Vec<OverriddenSetti
 }
 
 impl OverriddenSetting {
-    /// The two ways to end the difference.
+    /// The two ways to end the difference. Removing the node's setting is none: a start needs its keystore before it has the stored values.
     pub fn advice(&self) -> String {
-        let OverriddenSetting { own, command, harm, .. } = self;
-        let key = &own.key;
+        let OverriddenSetting { stored_key, command, harm, .. } = self;
+        let keeping = format!("put the stored {stored_key} into the node's settings to keep it");
         match harm {
-            None => {
-                format!("run `{command}`, or remove {key} from the node to keep the stored value")
-            }
+            None => format!("run `{command}`, or {keeping}"),
             Some(harm) => format!(
-                "remove {key} from the node to keep the stored value. Only if the node's value is meant, \
-                 run `{command}`, which {harm}"
+                "{keeping}. Only if the node's value is meant, run `{command}`, which {harm}"
             ),
         }
     }
@@ -94,12 +94,15 @@ impl fmt::Display for OverriddenSetting {
     }
 }
 
-/// Only a higher `min.insync.replicas` is taken for the operator's wish, because nobody need have set the stored one.
+/// Only a `min.insync.replicas` above a stored 1 is taken for the operator's wish, because the first controller stores 1 by itself.
 fn harm(key: &str, own: &str, stored: &str) -> Option<&'static str> {
     let has = |words: &[&str]| words.iter().any(|word| key.contains(word));
     let number = |text: &str| text.trim().parse::<i64>().ok();
     match key {
-        "min.insync.replicas" if number(own) > number(stored) => None,
+        "min.insync.replicas" if number(stored) == Some(1) && number(own) > Some(1) => None,
+        "min.insync.replicas" if number(own) > number(stored) => {
+            Some("stops writes sooner in a failure")
+        }
         _ if has(&["retention", "cleanup.policy", "compaction.lag", "delete"]) => {
             Some("may delete records for good")
         }
@@ -108,6 +111,13 @@ fn harm(key: &str, own: &str, stored: &str) -> Option<&'static str> {
         }
         _ if has(&["ssl.", "sasl.", "connection"]) => Some("may let in or shut out clients"),
         _ => Some("undoes a change that somebody has made"),
+    }
+}
+
+fn shell_word(text: &str) -> String {
+    match text.chars().all(|one| one.is_ascii_alphanumeric() || "._-=,/:".contains(one)) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
     }
 }
 

@@ -9,6 +9,9 @@ use rustls::{ClientConfig, Error};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio_rustls::TlsConnector;
 
+use crate::identities::OwnIdentities;
+use crate::mapping::MappingRules;
+use crate::name;
 use crate::policy::TlsPolicy;
 use crate::settings::TlsSettings;
 use crate::trust::ServerVerifier;
@@ -22,6 +25,7 @@ const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 pub struct ClientTls {
     connector: TlsConnector,
     warnings: Arc<[String]>,
+    own_user: Option<Arc<str>>,
 }
 
 impl ClientTls {
@@ -42,12 +46,23 @@ impl ClientTls {
         let builder = builder.map_err(|error| error.to_string())?;
         let verifier = ServerVerifier { trusted, checks_host: !settings.is_empty(HOST_CHECK) };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-        let mut config = match settings.identities()? {
+        let identities = settings.identities()?;
+        let own_user = identities.as_ref().and_then(|own| user_of(settings, own)).map(Arc::from);
+        let mut config = match identities {
             Some(own) => builder.with_client_cert_resolver(Arc::new(own)),
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        Ok(ClientTls { connector: TlsConnector::from(Arc::new(config)), warnings: warnings.into() })
+        Ok(ClientTls {
+            connector: TlsConnector::from(Arc::new(config)),
+            warnings: warnings.into(),
+            own_user,
+        })
+    }
+
+    /// The user that the mapping rules of the same settings make of the own certificate. `None` unless there is exactly one.
+    pub fn own_user(&self) -> Option<&str> {
+        self.own_user.as_deref()
     }
 
     /// Remarks about parts of the settings that have no effect.
@@ -72,6 +87,18 @@ impl ClientTls {
         })?;
         self.connector.connect(name, BufReader::with_capacity(READ_BYTES, stream)).await
     }
+}
+
+fn user_of(settings: &TlsSettings, identities: &OwnIdentities) -> Option<String> {
+    let rules =
+        MappingRules::parse(settings.get("ssl.principal.mapping.rules").unwrap_or("DEFAULT"))
+            .ok()?;
+    let mut users = identities.all().map(|identity| {
+        let subject = name::subject(&name::parse(&identity.cert[0]).ok()?).ok()?;
+        rules.apply(&subject).ok()?
+    });
+    let first = users.next()??;
+    users.all(|user| user.as_ref() == Some(&first)).then_some(first)
 }
 
 impl fmt::Debug for ClientTls {

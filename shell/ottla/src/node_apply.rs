@@ -56,7 +56,7 @@ impl NodeApply {
             && config.security.allow_everyone_if_no_acl_found
             && callers.lacks_super_user();
         apply.own_logins = if has_peers { callers.own_logins() } else { Vec::new() };
-        apply.own_principals = callers.own_principals();
+        apply.node_principals = callers.own_principals();
         let client = ottla_on_os::client_of(&callers, &HttpCaller::node());
         let registry = local_registry(client.env(), parts);
         RunningApply {

@@ -65,18 +65,19 @@ fn a_stored_value_that_differs_comes_with_its_command() {
     assert_eq!(commands("log.retention.hours=1", &[], &hour), [""; 0]);
     assert_eq!(
         commands("log.retention.hours=2", &[], &hour),
-        ["ottla config unset log.retention.ms"]
+        ["ottla config set log.retention.ms=7200000"]
     );
     assert_eq!(
         commands("log.retention.hours=2", &hour, &[]),
-        ["ottla config unset log.retention.ms --broker 7"]
+        ["ottla config set log.retention.ms=7200000 --broker 7"]
     );
 }
 
 #[test]
 fn advice_begins_with_its_command_only_for_a_higher_min_isr() {
     for (own, stored, end) in [
-        ("min.insync.replicas=2", ("min.insync.replicas", "1"), "keep the stored value"),
+        ("min.insync.replicas=2", ("min.insync.replicas", "1"), "to keep it"),
+        ("min.insync.replicas=3", ("min.insync.replicas", "2"), "sooner in a failure"),
         ("min.insync.replicas=1", ("min.insync.replicas", "2"), "in a failure"),
         ("log.retention.hours=168", ("log.retention.ms", "-1"), "delete records for good"),
         ("ssl.client.auth=none", ("ssl.client.auth", "required"), "clients"),

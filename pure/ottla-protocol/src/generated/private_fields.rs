@@ -1334,7 +1334,7 @@ impl FieldContent for CallerPrincipal {
 /// `CallerPrincipal`, and only to a client that may describe the cluster (ADR 64).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodePrincipal {
-    /// Empty if the broker does not know it, as with a certificate.
+    /// Empty if the broker does not know it.
     pub principal: Str,
     pub is_super_user: bool,
     pub uses_scram: bool,

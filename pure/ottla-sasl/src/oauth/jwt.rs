@@ -166,8 +166,8 @@ impl ClaimRules {
         const NO_USER: LoginRefusal = Token("names no user; check sasl.oauthbearer.sub.claim.name");
         let mut names = std::iter::once(&self.user_claim).chain(&self.fallback_claims);
         let claim = names.find(|name| !claims[name].is_null()).ok_or(NO_USER)?;
-        let is_person =
-            client_of(claims).is_some_and(|client| self.person_clients.contains(&client));
+        let clients = client_of(claims).map_or_else(|| audiences_of(claims), |client| vec![client]);
+        let is_person = clients.iter().any(|client| self.person_clients.contains(client));
         if is_person && *claim != self.user_claim {
             return Err(Token(
                 "is a person's, and lacks the first claim of sasl.oauthbearer.sub.claim.name",

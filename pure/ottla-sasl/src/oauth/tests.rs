@@ -122,6 +122,7 @@ fn a_person_and_an_application_never_share_a_name() {
         (json!({"sub": "sso:ann"}), None),
         (json!({"aud": "cli", "sub": "billing"}), None),
         (json!({"aud": "cli", "preferred_username": "ann"}), Some("sso:ann")),
+        (json!({"aud": ["kafka", "cli"], "sub": "billing"}), None),
         (json!({}), None),
     ] {
         assert_eq!(rules.user(&claims).ok().as_deref(), user, "{claims}");

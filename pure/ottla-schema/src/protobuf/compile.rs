@@ -12,6 +12,7 @@ use protox::file::File;
 
 use super::bounds::{check_bounds, each_option_list};
 use super::builtin::{builtin_file, well_known_file};
+use super::confluent_meta::with_sorted_params;
 use super::custom_options::encode_with_options;
 use super::editions::{self, is_map_entry};
 use super::option_lists::expand_lists;
@@ -66,6 +67,11 @@ impl ProtobufSchema {
     pub(crate) fn without_usual_json_names(&self) -> String {
         let mut file = self.written.clone();
         drop_usual_json_names(&mut file);
+        each_option_list(&mut file, &mut |options| {
+            for text in options.iter_mut().filter_map(|option| option.aggregate_value.as_mut()) {
+                *text = with_sorted_params(text);
+            }
+        });
         print_file(&file, false)
     }
 

@@ -42,7 +42,8 @@ pub(super) fn join_meta(options: &mut Vec<UninterpretedOption>) {
         }
         false
     });
-    for (option, fields) in joined.into_values() {
+    for (option, mut fields) in joined.into_values() {
+        fields.get_mut("params").into_iter().for_each(|params| params.sort());
         let entries = fields.iter().map(|(field, values)| match field.as_str() {
             "tags" | "params" | "rules" => format!("{field} : [ {} ]", values.join(" , ")),
             _ => {
@@ -52,6 +53,24 @@ pub(super) fn join_meta(options: &mut Vec<UninterpretedOption>) {
         let aggregate_value = Some(Vec::from_iter(entries).join(" , "));
         options.push(UninterpretedOption { aggregate_value, ..option });
     }
+}
+
+/// Sorts the entries of `params` in the text of an option's message. They are a map, so a descriptor has them in no fixed order, and
+/// the same class would otherwise give several schemas.
+pub(super) fn with_sorted_params(text: &str) -> String {
+    let entries = split_entries(text).unwrap_or_default().into_iter();
+    let params =
+        Vec::from_iter(entries.filter(|(field, _)| field == "params").map(|(_, value)| value));
+    let mut sorted = params.clone();
+    sorted.sort();
+    let mut result = String::new();
+    let mut rest = text;
+    for (old, new) in params.iter().zip(&sorted) {
+        let Some((before, after)) = rest.split_once(old.as_str()) else { return text.to_owned() };
+        result.extend([before, new]);
+        rest = after;
+    }
+    result + rest
 }
 
 /// Splits a message in Protobuf's text format into its fields. A list gives one entry for each of its values.
@@ -89,7 +108,7 @@ fn take_value<'a>(
     let mut end = start + first.len();
     let mut depth = usize::from(matches!(first, "{" | "<"));
     let continues = |at: usize, token: &str, end: usize| {
-        at == end
+        at == end && !matches!(first, "{" | "<") && !matches!(token, "," | ";" | "]")
             || first == "-" && end == start + 1
             || first.starts_with('"') && token.starts_with('"')
     };

@@ -11,6 +11,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value}
 
 use super::bounds::{check_bounds, each_option_list};
 use super::builtin::with_confluent_meta;
+use super::confluent_meta::with_sorted_params;
 use super::print::{print_file, quoted};
 use super::spelling::drop_usual_json_names;
 use crate::error::SchemaError;
@@ -140,7 +141,7 @@ fn literal(kind: &Kind, value: &Value) -> String {
             let options = prost_reflect::text_format::FormatOptions::new()
                 .expand_any(false)
                 .skip_unknown_fields(true);
-            format!("{{ {} }}", message.to_text_format_with_options(&options))
+            format!("{{ {} }}", with_sorted_params(&message.to_text_format_with_options(&options)))
         }
         Value::F32(number) => format!("{number:?}").to_ascii_lowercase(),
         Value::F64(number) => format!("{number:?}").to_ascii_lowercase(),

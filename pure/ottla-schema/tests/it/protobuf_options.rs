@@ -81,3 +81,18 @@ fn an_edition_or_an_own_extension_keeps_the_descriptor_readable() {
     );
     assert!(through_descriptor(&own).contains("kept"));
 }
+
+#[test]
+fn the_params_of_a_descriptor_have_one_order() {
+    let decimal = |keys: [&str; 3]| {
+        let params = keys.map(|key| format!("{{key: \"{key}\", value: \"1\"}}")).join(", ");
+        guest(IMPORT, &format!("[(confluent.field_meta) = {{params: [{params}]}}]"), "")
+    };
+    let sorted = decimal(["a", "b", "c"]);
+    let other = decimal(["c", "a", "b"]);
+    assert_eq!(sorted.normalized(), other.normalized());
+    let text = |schema: &ParsedSchema| proto(&schema.serialized().unwrap()).canonical().to_owned();
+    for _ in 0..20 {
+        assert_eq!(text(&other), text(&sorted));
+    }
+}

@@ -67,7 +67,10 @@ pub(crate) fn principals(
         return Vec::new();
     }
     let principal = |own: &OwnLogin<'_>| {
-        let user = user_of(config, own);
+        let user = match own.listener.protocol {
+            SecurityProtocol::Ssl => certificate_user(config, keyring, own),
+            _ => user_of(config, own),
+        };
         let mechanism = own.security.login.as_ref().map(|login| login.mechanism);
         NodePrincipal {
             is_super_user: user.as_ref().is_some_and(|user| is_super_user(config, user)),
@@ -76,6 +79,22 @@ pub(crate) fn principals(
         }
     };
     keyring.own_logins().iter().map(principal).collect()
+}
+
+/// A broker does not serve the controller listener, so its settings need not say whether that asks for a certificate.
+fn certificate_user(
+    config: &BrokerConfig,
+    keyring: &Keyring,
+    own: &OwnLogin<'_>,
+) -> Option<String> {
+    let name = &own.listener.name;
+    let asks = secured::tls_text(&config.layers, name, own.listener.protocol, "ssl.client.auth");
+    if keyring.tls(name).is_some()
+        && asks.is_none_or(|word| word.trim().eq_ignore_ascii_case("none"))
+    {
+        return Some("ANONYMOUS".to_owned());
+    }
+    own.security.tls.as_ref()?.own_user().map(str::to_owned)
 }
 
 fn has_peers(config: &BrokerConfig, image: Option<&MetadataImage>) -> bool {

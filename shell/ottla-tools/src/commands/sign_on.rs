@@ -87,7 +87,8 @@ pub fn log_in(flags: &LogIn) -> Exit {
             }
             return Err(Failure::Denied(format!(
                 "the cluster has refused the login, so the profile stays as it was: {}. The node's log has the reason. Often \
-                 its listener lacks OAUTHBEARER, or {:?} in sasl.oauthbearer.expected.audience",
+                 its listener lacks OAUTHBEARER, or {:?} in sasl.oauthbearer.expected.audience, or the token lacks \
+                 the claim of sasl.oauthbearer.sub.claim.name",
                 failure.text(),
                 login.client.client_id
             )));

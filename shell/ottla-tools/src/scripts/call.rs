@@ -83,7 +83,11 @@ impl ScriptCall {
     /// An admin that has not connected yet. Until it reads metadata, it sends to these addresses only.
     pub(crate) fn admin_of(&self, addresses: &str) -> ScriptOutcome<OsAdmin> {
         let addresses = addresses.split(',').map(str::trim).filter(|one| !one.is_empty());
-        let options = self.properties.client(addresses.map(host_and_port).collect())?;
+        let mut options = self.properties.client(addresses.map(host_and_port).collect())?;
+        if self.flags.has("bootstrap-controller") && self.properties.text("client.id").is_none() {
+            // With this id, a controller's limits for the addresses of clients do not shut out the operator.
+            options.client_id = ottla_client::ClientOptions::default().client_id;
+        }
         let security = (self.security)(&|key| self.properties.text(key).map(str::to_owned))?;
         Ok(Admin::new(Client::with_security(self.env.clone(), options, security)))
     }

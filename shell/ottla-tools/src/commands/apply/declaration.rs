@@ -46,12 +46,12 @@ pub(super) struct DeclaredTopic {
 }
 
 impl Declaration {
-    /// A bare heading of rights is left when their last line is removed, so with `--exact` it is an empty section.
+    /// A bare heading of rights is left when their last line is removed, so with `--exact` the declared users lose their rights.
+    /// It may also be the end of a file that was cut, so it gives `--prune` no rights of others to delete.
     pub(super) fn read_bare_headings(&mut self, is_exact: bool) {
-        let is_ignored = [
-            ("acls", self.has_bare_acls && self.acls.is_none()),
-            ("quotas", self.has_bare_quotas && self.quotas.is_none()),
-        ];
+        self.has_bare_acls &= self.acls.is_none();
+        self.has_bare_quotas &= self.quotas.is_none();
+        let is_ignored = [("acls", self.has_bare_acls), ("quotas", self.has_bare_quotas)];
         if is_exact {
             self.acls = self.acls.take().or(self.has_bare_acls.then(BTreeMap::new));
             self.quotas = self.quotas.take().or(self.has_bare_quotas.then(BTreeMap::new));

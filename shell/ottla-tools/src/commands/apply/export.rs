@@ -96,6 +96,8 @@ fn users(state: &ClusterState) -> impl Iterator<Item = String> {
     }
     let with_quota = state.quotas.keys().filter_map(|holder| holder.get("user")?.as_deref());
     kinds.extend(with_quota.map(|name| (name, "type: external")));
+    // YAML would read this key as a merge.
+    kinds.remove("<<");
     kinds.extend(state.users.keys().map(|name| (&**name, "")));
     kinds.into_iter().map(|(name, kind)| format!("  {}: {{{kind}}}\n", scalar(name)))
 }

@@ -62,7 +62,8 @@ pub(super) fn check_first_acl(
     let has_any_holder = acls.added.iter().any(|(acl, _)| is_for_nodes(acl));
     let keeps_access = |node: &NodePrincipal| match &*node.principal {
         _ if node.is_super_user => true,
-        "" => has_any_holder,
+        // Only an ACL for everybody is known to cover a broker that is down.
+        "" if *node != down_broker() => has_any_holder,
         _ => acls.added.iter().any(|(acl, _)| {
             applies(
                 acl,
@@ -74,7 +75,7 @@ pub(super) fn check_first_acl(
     };
     let is_safe =
         !acls.before.is_empty() || nodes.map_or(has_any_holder, |all| all.iter().all(keeps_access));
-    (!is_safe).then(|| first.error("the first ACL on the cluster closes it to nodes that are not in super.users; allow them cluster-action, or check that and use `ottla apply --allow-lockout`"))
+    (!is_safe).then(|| first.error("the first ACL on the cluster closes it to nodes that are not in super.users; allow each of them cluster-action and have all brokers up, or check that and use `ottla apply --allow-lockout`"))
 }
 
 /// A node that is no super user needs `cluster-action`. If the principal of a node is not known, it may be anybody who has that right.
@@ -170,6 +171,11 @@ async fn can_log_in(client: &Client<OsEnv>, user: &str, password: String) -> boo
     false
 }
 
+/// A broker that is down may have a user of its own, and cannot tell it.
+fn down_broker() -> NodePrincipal {
+    NodePrincipal { principal: "".into(), is_super_user: false, uses_scram: true }
+}
+
 fn user_of(step: &PlanStep) -> Option<&Str> {
     match &step.change {
         Change::SetPassword { name, .. } => Some(name),
@@ -195,12 +201,7 @@ impl LockoutFacts {
         if let Some(nodes) = &mut nodes
             && admin.describe_brokers().await?.brokers.iter().any(|broker| broker.fenced)
         {
-            // A broker that is down may have a user of its own.
-            nodes.push(NodePrincipal {
-                principal: "".into(),
-                is_super_user: false,
-                uses_scram: true,
-            });
+            nodes.push(down_broker());
         }
         let mut facts = LockoutFacts { caller: Vec::new(), is_super_user: false, nodes, settings };
         if let Some(told) = principals::of_caller(client).await? {

@@ -242,7 +242,9 @@ impl Plan {
         for (holder, limits) in &state.quotas {
             let owner = holder.get("user").or(holder.values().next()).and_then(Option::as_ref);
             let in_files = quotas.get(holder).map(|(limits, _)| limits);
-            let is_pruned = in_files.is_none() && owner.is_some_and(|name| options.prunes(name));
+            let is_pruned = in_files.is_none()
+                && !declared.has_bare_quotas
+                && owner.is_some_and(|name| options.prunes(name));
             let user = holder.get("user").and_then(Option::as_ref);
             let is_owned = in_files.is_some()
                 || user.is_some_and(|name| {
@@ -346,7 +348,8 @@ impl Plan {
         undeclared.sort_by_key(|acl| acl.resource_type == AclResourceType::Cluster);
         for acl in undeclared {
             let is_denial = acl.permission == AclPermission::Deny;
-            if acl.resource_type != AclResourceType::Cluster && options.prunes(&acl.name) {
+            let is_pruned = !declared.has_bare_acls && options.prunes(&acl.name);
+            if acl.resource_type != AclResourceType::Cluster && is_pruned {
                 self.notes.extend(is_denial.then(|| {
                     format!(
                         "a denial is deleted, so {} may get more rights on {}",

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_client::admin::{NewTopic, Resource};
+use ottla_client::admin::{AclBinding, NewTopic, Resource};
 use ottla_client::{Admin, Login, LoginMechanism};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
@@ -24,7 +24,7 @@ use super::plan::{Plan, PlanOptions};
 use super::schemas::SchemaPlan;
 use super::{create_topics, files, lockout};
 use crate::commands::registry::{LocalRegistry, RegistryClient};
-use crate::commands::{CommandResult, Failure};
+use crate::commands::{CommandResult, Failure, principals};
 
 pub struct StartupApply {
     sources: StartupSources,
@@ -40,8 +40,8 @@ pub struct StartupApply {
     pub has_open_peers: bool,
     /// The logins with which this node reaches others. A file must not give their users another password.
     pub own_logins: Vec<Login>,
-    /// The principals that this node has at others. A file must leave them `cluster-action`.
-    pub own_principals: Vec<NodePrincipal>,
+    /// The principals of this node, and of the others that it has asked. A file must leave them `cluster-action`.
+    pub node_principals: Vec<NodePrincipal>,
     /// What the declared topics, queues and users have beyond the files.
     pub extras: Vec<String>,
     /// The declared topics that may not exist yet: at first all, and after a pass those that the controller has rejected.
@@ -102,7 +102,7 @@ impl StartupApply {
             schema_fault: None,
             has_open_peers: false,
             own_logins: Vec::new(),
-            own_principals: Vec::new(),
+            node_principals: Vec::new(),
             extras: Vec::new(),
             waiting_topics,
             warnings,
@@ -170,6 +170,19 @@ impl StartupApply {
             return Ok(());
         }
         let state = ClusterState::read(admin, Some(&declared)).await?;
+        let is_on_cluster = |acl: &AclBinding| acl.resource_type == AclResourceType::Cluster;
+        let mut wanted = declared.acls.iter().flat_map(|acls| acls.keys());
+        if self.has_open_peers
+            && wanted.any(is_on_cluster)
+            && !state.acls.iter().flatten().any(is_on_cluster)
+        {
+            admin.describe_cluster().await?;
+            for node in principals::of_nodes(admin.client()).await?.into_iter().flatten() {
+                if !self.node_principals.contains(&node) {
+                    self.node_principals.push(node);
+                }
+            }
+        }
         let steps = self.harmless_steps(&mut declared, &state, outcome);
         let execution = Execution { admin, mode: ExecutionMode::CarryOut };
         let (others, acls) = steps.split_at(steps.partition_point(|step| !step.change.is_acl()));
@@ -263,12 +276,12 @@ impl StartupApply {
         });
         let closing = self
             .has_open_peers
-            .then(|| lockout::check_first_acl(state, &plan.changes, Some(&self.own_principals)));
+            .then(|| lockout::check_first_acl(state, &plan.changes, Some(&self.node_principals)));
         let closing = closing
             .flatten()
             .map(|risk| format!("{risk}; until then, every client may administer the cluster"));
         if let Some(risk) = closing.or_else(|| {
-            lockout::check_node_rights(state, &plan.changes, Some(&self.own_principals))
+            lockout::check_node_rights(state, &plan.changes, Some(&self.node_principals))
         }) {
             plan.errors.push(risk);
             plan.changes.retain(|step| !matches!(&step.change, Change::CreateAcl(acl) if acl.resource_type == AclResourceType::Cluster));

@@ -163,3 +163,27 @@ fn a_first_acl_on_the_cluster_must_let_the_nodes_in() {
         );
     }
 }
+
+#[test]
+fn a_first_acl_on_the_cluster_must_cover_each_node() {
+    let mut declared = Declaration::default();
+    let text = "acls: [{user: a, allow: all, cluster: true}]";
+    files::add_text(Path::new("f"), text, &mut declared).unwrap();
+    let plan = Plan::new(&declared, &empty(), &PlanOptions::default());
+    let node = |name: &str, is_super_user| ottla_protocol::private_fields::NodePrincipal {
+        principal: name.to_owned().into(),
+        is_super_user,
+        uses_scram: true,
+    };
+    // The last one is a broker that is down.
+    for (other, is_risky) in
+        [(node("User:b", true), false), (node("User:b", false), true), (node("", false), true)]
+    {
+        let nodes = [node("User:a", false), other];
+        assert_eq!(
+            lockout::check_first_acl(&empty(), &plan.changes, Some(&nodes)).is_some(),
+            is_risky,
+            "{nodes:?}"
+        );
+    }
+}

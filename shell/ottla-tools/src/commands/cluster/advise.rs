@@ -61,14 +61,16 @@ pub(super) async fn risks(
     let has_own_controllers =
         status.nodes.iter().any(|node| node.is_voter && node.broker.is_none());
     let replicas = if has_own_controllers { default_replicas(admin).await? } else { None };
-    let controller_has_one_replica = replicas.map(|replicas| replicas == 1);
     let mut nodes = BTreeMap::new();
     for node in &status.nodes {
         let mut settings = None;
         let mut overridden = Vec::new();
+        let mut sets_one_replica = false;
         if up.contains(&node.id) {
             let entries = admin.describe_configs(&Resource::Broker(Some(node.id))).await?;
-            overridden = overridden_settings(&layers_of(&entries), node.id);
+            let own = layers_of(&entries);
+            overridden = overridden_settings(&own, node.id);
+            sets_one_replica = own.set_value("default.replication.factor") == Some("1");
             let set = entries
                 .into_iter()
                 .filter_map(|entry| Some(Setting::flag(&*entry.name, &*entry.value?)));
@@ -87,7 +89,7 @@ pub(super) async fn risks(
                 address,
                 settings,
                 overridden,
-                controller_has_one_replica,
+                has_one_replica: replicas.map(|replicas| replicas == 1 || sets_one_replica),
             },
         );
     }

@@ -22,8 +22,8 @@ pub(super) struct AdvisedNode {
     /// The node's configuration. It is `None` unless the node is a broker that responds.
     pub(super) settings: Option<Layers>,
     pub(super) overridden: Vec<OverriddenSetting>,
-    /// For a broker that is no controller: whether the controller gives a new topic one replica by default, if it has told that.
-    pub(super) controller_has_one_replica: Option<bool>,
+    /// In a cluster with dedicated controllers: whether their default, or one that is set on this broker, gives a topic one replica.
+    pub(super) has_one_replica: Option<bool>,
 }
 
 /// One kind of risk, with the topics or nodes that have it.
@@ -187,7 +187,7 @@ fn of_defaults(nodes: &AdvisedNodes) -> Option<SetupRisk> {
             let is_one = |value: &str| value.trim() == "1";
             let shown =
                 node.settings.as_ref().and_then(|all| all.set_value(key)).is_some_and(is_one);
-            match (*key, node.controller_has_one_replica) {
+            match (*key, node.has_one_replica) {
                 ("default.replication.factor", Some(has_one)) => has_one,
                 _ => shown,
             }
