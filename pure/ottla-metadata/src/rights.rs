@@ -88,7 +88,8 @@ const fn of_cluster(key: ApiKey) -> Option<&'static [Right]> {
         K::CreateDelegationToken => row![whole(CreateTokens, User).only(OtherOwner)],
         K::RenewDelegationToken | K::ExpireDelegationToken => row![],
         K::DescribeDelegationToken => row![listed(Describe, DelegationToken).only(ByTokenId), listed(DescribeTokens, User).only(ByOwner)],
-        K::DescribeCluster => row![whole(Alter, Cluster).only(OnController)],
+        // An empty node asks for the cluster's id in this way, and need not have more rights than other nodes.
+        K::DescribeCluster => row![whole(Alter, Cluster).or_cluster(ClusterAction).only(OnController)],
         K::ListConfigResources | K::DescribeClientQuotas => row![whole(DescribeConfigs, Cluster)],
         K::AlterClientQuotas => row![whole(AlterConfigs, Cluster)],
         K::DescribeAcls | K::DescribeLogDirs | K::ListPartitionReassignments | K::DescribeUserScramCredentials

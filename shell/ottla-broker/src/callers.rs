@@ -136,11 +136,6 @@ impl<E: Env> CallerGateway<E> {
         self.node().lifecycle.has_current_metadata()
     }
 
-    /// Whether this node has its rights at other nodes only from `allow.everyone.if.no.acl.found`, or from ACLs.
-    pub fn lacks_super_user(&self) -> bool {
-        crate::security::node_users::lacks_super_user(&self.config(), self.node().config.keyring())
-    }
-
     /// The principals as which this node logs in to other nodes.
     pub fn own_principals(&self) -> Vec<ottla_protocol::private_fields::NodePrincipal> {
         crate::security::node_users::principals(

@@ -52,9 +52,7 @@ impl NodeApply {
         let has_peers = config.has_peers()
             || expected_brokers(&config) > Some(1)
             || callers.image().brokers.len() > 1;
-        apply.has_open_peers = has_peers
-            && config.security.allow_everyone_if_no_acl_found
-            && callers.lacks_super_user();
+        apply.has_open_peers = has_peers && config.security.allow_everyone_if_no_acl_found;
         apply.own_logins = if has_peers { callers.own_logins() } else { Vec::new() };
         apply.node_principals = callers.own_principals();
         let client = ottla_on_os::client_of(&callers, &HttpCaller::node());

@@ -51,12 +51,6 @@ pub(super) fn check_client_ids(config: &BrokerConfig, keyring: &Keyring) -> Resu
     Ok(())
 }
 
-/// Whether this node is known to log in to others as a user who is not in `super.users`.
-pub(crate) fn lacks_super_user(config: &BrokerConfig, keyring: &Keyring) -> bool {
-    let logins = keyring.own_logins();
-    logins.iter().filter_map(|own| user_of(config, own)).any(|user| !is_super_user(config, &user))
-}
-
 /// The principals as which this node logs in to other nodes. A node that is alone has none.
 pub(crate) fn principals(
     config: &BrokerConfig,
@@ -68,7 +62,7 @@ pub(crate) fn principals(
     }
     let principal = |own: &OwnLogin<'_>| {
         let user = match own.listener.protocol {
-            SecurityProtocol::Ssl => certificate_user(config, keyring, own),
+            SecurityProtocol::Ssl => certificate_user(config, own),
             _ => user_of(config, own),
         };
         let mechanism = own.security.login.as_ref().map(|login| login.mechanism);
@@ -78,20 +72,18 @@ pub(crate) fn principals(
             uses_scram: mechanism.is_some_and(|mechanism| mechanism != LoginMechanism::Plain),
         }
     };
-    keyring.own_logins().iter().map(principal).collect()
+    // A broker cannot tell the name that a controller's rules give its certificate.
+    let is_knowable = |own: &&OwnLogin<'_>| {
+        own.listener.protocol != SecurityProtocol::Ssl || keyring.tls(&own.listener.name).is_some()
+    };
+    keyring.own_logins().iter().filter(is_knowable).map(principal).collect()
 }
 
-/// A broker does not serve the controller listener, so its settings need not say whether that asks for a certificate.
-fn certificate_user(
-    config: &BrokerConfig,
-    keyring: &Keyring,
-    own: &OwnLogin<'_>,
-) -> Option<String> {
-    let name = &own.listener.name;
-    let asks = secured::tls_text(&config.layers, name, own.listener.protocol, "ssl.client.auth");
-    if keyring.tls(name).is_some()
-        && asks.is_none_or(|word| word.trim().eq_ignore_ascii_case("none"))
-    {
+fn certificate_user(config: &BrokerConfig, own: &OwnLogin<'_>) -> Option<String> {
+    let listener = own.listener;
+    let asks =
+        secured::tls_text(&config.layers, &listener.name, listener.protocol, "ssl.client.auth");
+    if asks.is_none_or(|word| word.trim().eq_ignore_ascii_case("none")) {
         return Some("ANONYMOUS".to_owned());
     }
     own.security.tls.as_ref()?.own_user().map(str::to_owned)
@@ -200,7 +192,9 @@ mod tests {
         let config = with_clients("ka, kb");
         let keyring = Keyring::open(&env, &config).unwrap();
         keyring.learn_own_claims(&env, &config).await;
-        assert!(lacks_super_user(&config, &keyring), "it is ANONYMOUS at the controller");
+        let users =
+            Vec::from_iter(keyring.own_logins().iter().filter_map(|own| user_of(&config, own)));
+        assert!(users.contains(&"ANONYMOUS".to_owned()), "it has no login at the controller");
         let issuer = keyring.issuer("NODES").unwrap();
         for (claims, is_exempt) in [
             ("azp=ka aud=kafka", true),

@@ -195,6 +195,7 @@ async fn carry_out(
     let only_acls = Declaration {
         acls: declared.acls.clone(),
         principals: declared.principals.clone(),
+        has_bare_acls: declared.has_bare_acls,
         ..Declaration::default()
     };
     confirm(admin, &only_acls, flags, |_| true).await?;

@@ -60,9 +60,9 @@ pub(super) fn check_first_acl(
                 || acl.operation == AclOperation::All && acl.principal == ALL_USERS)
     };
     let has_any_holder = acls.added.iter().any(|(acl, _)| is_for_nodes(acl));
+    let known = nodes.unwrap_or_default().iter().filter(|node| **node != down_broker());
+    let ordinary = Vec::from_iter(known.clone().filter(|node| !node.is_super_user));
     let keeps_access = |node: &NodePrincipal| match &*node.principal {
-        _ if node.is_super_user => true,
-        // Only an ACL for everybody is known to cover a broker that is down.
         "" if *node != down_broker() => has_any_holder,
         _ => acls.added.iter().any(|(acl, _)| {
             applies(
@@ -73,9 +73,27 @@ pub(super) fn check_first_acl(
             )
         }),
     };
-    let is_safe =
-        !acls.before.is_empty() || nodes.map_or(has_any_holder, |all| all.iter().all(keeps_access));
-    (!is_safe).then(|| first.error("the first ACL on the cluster closes it to nodes that are not in super.users; allow each of them cluster-action and have all brokers up, or check that and use `ottla apply --allow-lockout`"))
+    // A broker that is down is taken to be like the others, unless these have a right each.
+    let differ =
+        known.clone().any(|node| ordinary.iter().any(|other| other.principal != node.principal));
+    let is_one_unknown = differ
+        && nodes.unwrap_or_default().contains(&down_broker())
+        && !keeps_access(&down_broker());
+    let closed_to = match ordinary.iter().find(|node| !keeps_access(node)) {
+        _ if !acls.before.is_empty() => return None,
+        Some(node) if !node.principal.is_empty() => {
+            format!("the node with the principal {}", node.principal)
+        }
+        None if is_one_unknown => {
+            "a broker that is down, if it has a principal of its own".to_owned()
+        }
+        None if nodes.is_some() || has_any_holder => return None,
+        _ => "nodes that are not in super.users".to_owned(),
+    };
+    Some(first.error(format_args!(
+        "the first ACL on the cluster closes it to {closed_to}; list the nodes in super.users or allow them cluster-action, \
+         or check that and use `ottla apply --allow-lockout`"
+    )))
 }
 
 /// A node that is no super user needs `cluster-action`. If the principal of a node is not known, it may be anybody who has that right.
@@ -171,6 +189,12 @@ async fn can_log_in(client: &Client<OsEnv>, user: &str, password: String) -> boo
     false
 }
 
+/// Whether several brokers have told their principals, and all the same.
+fn are_shared(nodes: &[NodePrincipal], brokers: usize) -> bool {
+    brokers > 1
+        && nodes.iter().all(|node| nodes.iter().filter(|other| *other == node).count() >= brokers)
+}
+
 /// A broker that is down may have a user of its own, and cannot tell it.
 fn down_broker() -> NodePrincipal {
     NodePrincipal { principal: "".into(), is_super_user: false, uses_scram: true }
@@ -199,6 +223,7 @@ impl LockoutFacts {
         let settings = broker_settings(admin).await?;
         let mut nodes = principals::of_nodes(client).await?;
         if let Some(nodes) = &mut nodes
+            && !are_shared(nodes, client.cluster().brokers.len())
             && admin.describe_brokers().await?.brokers.iter().any(|broker| broker.fenced)
         {
             nodes.push(down_broker());

@@ -26,6 +26,9 @@ use super::{create_topics, files, lockout};
 use crate::commands::registry::{LocalRegistry, RegistryClient};
 use crate::commands::{CommandResult, Failure, principals};
 
+/// Time limit for the other brokers to tell their principals.
+const PEERS_MAX: Duration = Duration::from_secs(5);
+
 pub struct StartupApply {
     sources: StartupSources,
     /// The steps of the last pass, by [`identity`]. `None` before the first.
@@ -176,13 +179,19 @@ impl StartupApply {
             && wanted.any(is_on_cluster)
             && !state.acls.iter().flatten().any(is_on_cluster)
         {
-            admin.describe_cluster().await?;
-            for node in principals::of_nodes(admin.client()).await?.into_iter().flatten() {
+            // A peer that does not answer must not hold up the start.
+            let asking = async {
+                admin.describe_cluster().await.ok()?;
+                principals::of_nodes(admin.client()).await.ok()?
+            };
+            for node in env.timeout(PEERS_MAX, asking).await.ok().flatten().unwrap_or_default() {
                 if !self.node_principals.contains(&node) {
                     self.node_principals.push(node);
                 }
             }
         }
+        // Nobody is there to confirm a mere suspicion.
+        self.node_principals.retain(|node| !node.principal.is_empty());
         let steps = self.harmless_steps(&mut declared, &state, outcome);
         let execution = Execution { admin, mode: ExecutionMode::CarryOut };
         let (others, acls) = steps.split_at(steps.partition_point(|step| !step.change.is_acl()));

@@ -175,11 +175,14 @@ fn a_first_acl_on_the_cluster_must_cover_each_node() {
         is_super_user,
         uses_scram: true,
     };
-    // The last one is a broker that is down.
-    for (other, is_risky) in
-        [(node("User:b", true), false), (node("User:b", false), true), (node("", false), true)]
-    {
-        let nodes = [node("User:a", false), other];
+    let down = node("", false);
+    for (others, is_risky) in [
+        (vec![node("User:b", true)], false),
+        (vec![node("User:b", false)], true),
+        (vec![down.clone()], false),
+        (vec![node("User:b", true), down], true),
+    ] {
+        let nodes = [vec![node("User:a", false)], others].concat();
         assert_eq!(
             lockout::check_first_acl(&empty(), &plan.changes, Some(&nodes)).is_some(),
             is_risky,
