@@ -20,12 +20,20 @@ pub(super) async fn of_caller(
 pub(super) async fn of_nodes(client: &Client<OsEnv>) -> CommandResult<Option<Vec<NodePrincipal>>> {
     let mut all = Vec::new();
     for id in client.cluster().brokers.keys() {
-        let Some(own) = NodePrincipal::among(&ask(client, Target::Broker(*id)).await?) else {
-            return Ok(None);
-        };
+        let Some(own) = of_broker(client, *id).await? else { return Ok(None) };
         all.extend(own);
     }
     Ok(Some(all))
+}
+
+/// The principals of one broker, each once.
+pub(super) async fn of_broker(
+    client: &Client<OsEnv>,
+    id: i32,
+) -> CommandResult<Option<Vec<NodePrincipal>>> {
+    let mut own = NodePrincipal::among(&ask(client, Target::Broker(id)).await?);
+    own.iter_mut().for_each(Vec::dedup);
+    Ok(own)
 }
 
 async fn ask(client: &Client<OsEnv>, target: Target) -> CommandResult<Vec<RawTaggedField>> {

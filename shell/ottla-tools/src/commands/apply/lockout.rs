@@ -35,7 +35,9 @@ pub(super) async fn check(
     let nodes = facts.nodes.as_deref();
     let has_peers = nodes.map_or(admin.client().cluster().brokers.len() > 1, |all| !all.is_empty());
     if has_peers && may_be_open(&facts.settings) {
-        errors.extend(check_first_acl(state, changes, nodes));
+        let ClientSecurity { tls, login, token, .. } = admin.client().security();
+        let uses_certificates = tls.is_some() && login.is_none() && token.is_none();
+        errors.extend(check_first_acl(state, changes, nodes, uses_certificates));
     }
     if has_peers {
         errors.extend(check_node_rights(state, changes, nodes));
@@ -47,10 +49,12 @@ pub(super) async fn check(
 }
 
 /// With `allow.everyone.if.no.acl.found`, nodes that are no super users work until the cluster gets its first ACL. Then they are fenced.
+/// `uses_certificates` says that the caller logs in by certificate, so that each node is likely to have its own too.
 pub(super) fn check_first_acl(
     state: &ClusterState,
     changes: &[PlanStep],
     nodes: Option<&[NodePrincipal]>,
+    uses_certificates: bool,
 ) -> Option<String> {
     let acls = ClusterAcls::new(state, changes);
     let (_, first) = acls.added.first()?;
@@ -63,7 +67,7 @@ pub(super) fn check_first_acl(
     let known = nodes.unwrap_or_default().iter().filter(|node| **node != down_broker());
     let ordinary = Vec::from_iter(known.clone().filter(|node| !node.is_super_user));
     let keeps_access = |node: &NodePrincipal| match &*node.principal {
-        "" if *node != down_broker() => has_any_holder,
+        "" => has_any_holder,
         _ => acls.added.iter().any(|(acl, _)| {
             applies(
                 acl,
@@ -73,12 +77,15 @@ pub(super) fn check_first_acl(
             )
         }),
     };
-    // A broker that is down is taken to be like the others, unless these have a right each.
-    let differ =
-        known.clone().any(|node| ordinary.iter().any(|other| other.principal != node.principal));
-    let is_one_unknown = differ
-        && nodes.unwrap_or_default().contains(&down_broker())
-        && !keeps_access(&down_broker());
+    // A broker that is down is taken to be like the others, unless these have a right each. Then it needs a holder that is none of them.
+    let differ = known.clone().any(|node| {
+        ordinary.iter().any(|other| uses_certificates || other.principal != node.principal)
+    });
+    let has_spare_holder = acls.added.iter().any(|(acl, _)| {
+        is_for_nodes(acl) && known.clone().all(|node| node.principal != acl.principal)
+    });
+    let is_one_unknown =
+        differ && nodes.unwrap_or_default().contains(&down_broker()) && !has_spare_holder;
     let closed_to = match ordinary.iter().find(|node| !keeps_access(node)) {
         _ if !acls.before.is_empty() => return None,
         Some(node) if !node.principal.is_empty() => {

@@ -26,8 +26,8 @@ use super::{create_topics, files, lockout};
 use crate::commands::registry::{LocalRegistry, RegistryClient};
 use crate::commands::{CommandResult, Failure, principals};
 
-/// Time limit for the other brokers to tell their principals.
-const PEERS_MAX: Duration = Duration::from_secs(5);
+/// Time limit for another broker to tell its principals.
+const PEER_MAX: Duration = Duration::from_secs(3);
 
 pub struct StartupApply {
     sources: StartupSources,
@@ -151,6 +151,21 @@ impl StartupApply {
         }
     }
 
+    /// A peer that does not answer must neither hold up the start, nor hide the answers of the others.
+    async fn ask_peers(&mut self, admin: &Admin<OsEnv>) -> CommandResult<()> {
+        let client = admin.client();
+        for id in admin.describe_cluster().await?.brokers.keys() {
+            let answer = client.env().timeout(PEER_MAX, principals::of_broker(client, *id)).await;
+            let Ok(Ok(Some(nodes))) = answer else { continue };
+            for node in nodes {
+                if !self.node_principals.contains(&node) {
+                    self.node_principals.push(node);
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn pass(
         &mut self,
         admin: &Admin<OsEnv>,
@@ -179,16 +194,7 @@ impl StartupApply {
             && wanted.any(is_on_cluster)
             && !state.acls.iter().flatten().any(is_on_cluster)
         {
-            // A peer that does not answer must not hold up the start.
-            let asking = async {
-                admin.describe_cluster().await.ok()?;
-                principals::of_nodes(admin.client()).await.ok()?
-            };
-            for node in env.timeout(PEERS_MAX, asking).await.ok().flatten().unwrap_or_default() {
-                if !self.node_principals.contains(&node) {
-                    self.node_principals.push(node);
-                }
-            }
+            self.ask_peers(admin).await?;
         }
         // Nobody is there to confirm a mere suspicion.
         self.node_principals.retain(|node| !node.principal.is_empty());
@@ -283,9 +289,9 @@ impl StartupApply {
             plan.errors.extend(risk);
             is_safe
         });
-        let closing = self
-            .has_open_peers
-            .then(|| lockout::check_first_acl(state, &plan.changes, Some(&self.node_principals)));
+        let closing = self.has_open_peers.then(|| {
+            lockout::check_first_acl(state, &plan.changes, Some(&self.node_principals), false)
+        });
         let closing = closing
             .flatten()
             .map(|risk| format!("{risk}; until then, every client may administer the cluster"));

@@ -157,7 +157,7 @@ fn a_first_acl_on_the_cluster_must_let_the_nodes_in() {
         .unwrap();
         let plan = Plan::new(&declared, &empty(), &PlanOptions::default());
         assert_eq!(
-            lockout::check_first_acl(&empty(), &plan.changes, None).is_some(),
+            lockout::check_first_acl(&empty(), &plan.changes, None, false).is_some(),
             is_risky,
             "{operations}"
         );
@@ -184,7 +184,7 @@ fn a_first_acl_on_the_cluster_must_cover_each_node() {
     ] {
         let nodes = [vec![node("User:a", false)], others].concat();
         assert_eq!(
-            lockout::check_first_acl(&empty(), &plan.changes, Some(&nodes)).is_some(),
+            lockout::check_first_acl(&empty(), &plan.changes, Some(&nodes), false).is_some(),
             is_risky,
             "{nodes:?}"
         );
