@@ -78,21 +78,23 @@ pub(super) fn check_first_acl(
         }),
     };
     // A broker that is down is taken to be like the others, unless these have a right each. Then it needs a holder that is none of them.
+    // With certificates, that holder may be the caller or a controller, so the broker must be started first.
     let differ = known.clone().any(|node| {
         ordinary.iter().any(|other| uses_certificates || other.principal != node.principal)
     });
     let has_spare_holder = acls.added.iter().any(|(acl, _)| {
         is_for_nodes(acl) && known.clone().all(|node| node.principal != acl.principal)
     });
-    let is_one_unknown =
-        differ && nodes.unwrap_or_default().contains(&down_broker()) && !has_spare_holder;
+    let is_one_unknown = differ
+        && nodes.unwrap_or_default().contains(&down_broker())
+        && (uses_certificates || !has_spare_holder);
     let closed_to = match ordinary.iter().find(|node| !keeps_access(node)) {
         _ if !acls.before.is_empty() => return None,
         Some(node) if !node.principal.is_empty() => {
             format!("the node with the principal {}", node.principal)
         }
         None if is_one_unknown => {
-            "a broker that is down, if it has a principal of its own".to_owned()
+            "a broker that is down, if it has a principal of its own; start that broker".to_owned()
         }
         None if nodes.is_some() || has_any_holder => return None,
         _ => "nodes that are not in super.users".to_owned(),
