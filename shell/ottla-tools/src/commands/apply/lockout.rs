@@ -85,7 +85,10 @@ pub(super) fn check_first_acl(
     let has_spare_holder = acls.added.iter().any(|(acl, _)| {
         is_for_nodes(acl) && known.clone().all(|node| node.principal != acl.principal)
     });
+    let is_for_all =
+        acls.added.iter().any(|(acl, _)| is_for_nodes(acl) && acl.principal == ALL_USERS);
     let is_one_unknown = differ
+        && !is_for_all
         && nodes.unwrap_or_default().contains(&down_broker())
         && (uses_certificates || !has_spare_holder);
     let closed_to = match ordinary.iter().find(|node| !keeps_access(node)) {
