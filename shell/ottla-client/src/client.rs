@@ -23,11 +23,16 @@ use crate::login::Login;
 use crate::options::ClientOptions;
 use crate::security::ClientSecurity;
 
+mod cluster_check;
 mod connections;
 
+use cluster_check::BootstrapCluster;
 use connections::ConnectionSlots;
 
 /// A client of one cluster. Cheap to clone; clones share connections and metadata.
+///
+/// Its cluster is the one at the bootstrap addresses. If a broker advertises an address at which another cluster answers, calls to
+/// that broker fail with INCONSISTENT_CLUSTER_ID, and nothing is sent there.
 pub struct Client<E: Env> {
     inner: Arc<ClientInner<E>>,
 }
@@ -38,6 +43,7 @@ struct ClientInner<E: Env> {
     security: ClientSecurity,
     dialer: Option<Dialer<E>>,
     cluster: Mutex<KnownCluster>,
+    bootstrap_cluster: Mutex<Option<BootstrapCluster>>,
     connections: Mutex<ConnectionSlots<E>>,
 }
 
@@ -117,6 +123,7 @@ impl<E: Env> Client<E> {
                 security,
                 dialer,
                 cluster: Mutex::new(KnownCluster::default()),
+                bootstrap_cluster: Mutex::new(None),
                 connections: Mutex::new(BTreeMap::new()),
             }),
         }
@@ -399,8 +406,12 @@ impl<E: Env> Client<E> {
             allow_auto_topic_creation: create,
             ..MetadataRequest::default()
         };
-        let response = self.call(Target::Any, Lane::default(), &request, Duration::ZERO).await?;
+        let connection = self.connection(Target::Any, Lane::default()).await?;
+        let response = connection.call(&request, Duration::ZERO).await?;
         Error::check(response.error_code, || "learn of the cluster".to_owned(), None)?;
+        if let Some(id) = &response.cluster_id {
+            self.set_bootstrap_cluster(connection.address(), id);
+        }
         let now = self.inner.env.now();
         let mut known = self.inner.cluster.lock();
         // This updates the metadata in place, unless a caller still holds the old state. Copying all known topics for each new one

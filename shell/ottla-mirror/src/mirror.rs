@@ -293,10 +293,15 @@ fn is_misconfigured<E: Env>(context: &MirrorContext<E>, error: &Error) -> bool {
         Some(code) => REFUSALS.contains(&code),
         None => !error.is_retriable(),
     };
-    is_refusal && !context.options.never_gives_up && !context.progress.lock().has_plan
+    // A plan needs only the source's bootstrap address, so it does not show that the advertised addresses work.
+    let has_wrong_address = error.code() == Some(ErrorCode::InconsistentClusterId);
+    let is_new =
+        !context.progress.lock().has_plan || has_wrong_address && context.options.until_caught_up;
+    is_refusal && is_new && !context.options.never_gives_up
 }
 
-const REFUSALS: [ErrorCode; 8] = [
+const REFUSALS: [ErrorCode; 9] = [
+    ErrorCode::InconsistentClusterId,
     ErrorCode::SaslAuthenticationFailed,
     ErrorCode::UnsupportedSaslMechanism,
     ErrorCode::IllegalSaslState,

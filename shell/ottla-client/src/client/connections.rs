@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use ottla_env::Env;
 
 use super::{Client, ClientInner, Lane, Target};
@@ -91,6 +92,12 @@ impl<E: Env> Client<E> {
         Err(failure)
     }
 
+    /// Returns a connection to one of the bootstrap addresses. The future's type is erased, because opening a connection to a broker
+    /// may call this.
+    pub(super) fn bootstrap_connection(&self) -> BoxFuture<'_, Result<Arc<Connection<E>>>> {
+        Box::pin(async { self.any_connection(&Cluster::default(), Lane::default()).await })
+    }
+
     async fn to_broker(&self, broker: &Broker, lane: Lane) -> Result<Arc<Connection<E>>> {
         let address = broker.address();
         self.to_peer(
@@ -122,9 +129,12 @@ impl<E: Env> Client<E> {
             return Ok(connection.clone());
         }
         let ClientInner { env, options, security, dialer, .. } = &*self.inner;
-        let opened = match dialer {
-            Some(dial) => dial(broker.map(|id| (id, address.to_owned()))).await?,
-            None => Connection::open_with(env, address, options, security).await?,
+        let opened = match (dialer, broker) {
+            (Some(dial), _) => dial(broker.map(|id| (id, address.to_owned()))).await?,
+            (None, Some(id)) => Box::pin(self.open_advertised(id, address)).await?,
+            (None, None) => {
+                Box::pin(Connection::open_with(env, address, options, security)).await?
+            }
         };
         Ok(held.insert(Arc::new(opened)).clone())
     }
@@ -170,6 +180,12 @@ impl<E: Env> Client<E> {
     /// Closes the connections of a lane.
     pub(crate) fn close_lane(&self, lane: Lane) {
         self.inner.connections.lock().retain(|(_, used), _| *used != lane);
+    }
+
+    /// Closes the connections to advertised addresses, as soon as their calls have ended.
+    pub(super) fn close_broker_connections(&self) {
+        let mut connections = self.inner.connections.lock();
+        connections.retain(|(peer, _), _| matches!(peer, ConnectionPeer::Bootstrap(_)));
     }
 
     /// Creates a lane for one producer or consumer.

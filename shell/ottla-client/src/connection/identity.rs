@@ -1,10 +1,10 @@
-//! Asks a peer whether it is the node that the caller has meant (KIP-1242).
+//! Asks a peer whether it is the node that the caller has meant (KIP-1242), and to which cluster it belongs.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_protocol::messages::ApiVersionsRequest;
+use ottla_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::Connection;
@@ -26,6 +26,16 @@ impl<E: Env> Connection<E> {
             return Err(Error::Connect { address: self.address.to_string(), reason });
         }
         Ok(self)
+    }
+
+    /// The id of the peer's cluster. `None` if the peer is too old to report one, or is a controller.
+    pub(crate) async fn cluster_id(&self) -> Result<Option<Str>> {
+        if !self.version_of::<MetadataRequest>().is_ok_and(|version| version >= 2) {
+            return Ok(None);
+        }
+        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        let response = self.call(&request, Duration::ZERO).await?;
+        Ok(response.cluster_id.filter(|id| !id.is_empty()))
     }
 
     /// Whether the peer says that it is not this node of this cluster. An older broker cannot say so.

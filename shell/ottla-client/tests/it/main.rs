@@ -6,6 +6,7 @@ mod admin;
 mod copiers;
 mod groups;
 mod lookups;
+mod other_clusters;
 mod share;
 mod stuck;
 mod surveys;

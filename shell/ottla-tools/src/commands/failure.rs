@@ -108,6 +108,7 @@ fn exit_of(error: &Error) -> Exit {
             | ErrorCode::DelegationTokenOwnerMismatch
             | ErrorCode::DelegationTokenRequestNotAllowed
             | ErrorCode::SaslAuthenticationFailed => Exit::Denied,
+            ErrorCode::InconsistentClusterId => Exit::CannotConnect,
             ErrorCode::RequestTimedOut => Exit::TimedOut,
             _ => Exit::Failed,
         },

@@ -37,9 +37,8 @@ pub(super) async fn of_broker(
 }
 
 async fn ask(client: &Client<OsEnv>, target: Target) -> CommandResult<Vec<RawTaggedField>> {
-    match client.version::<DescribeClusterRequest>(target).await {
-        Err(error) if !error.is_retriable() => return Ok(Vec::new()),
-        _ => {}
+    if let Err(Error::Unsupported { .. }) = client.version::<DescribeClusterRequest>(target).await {
+        return Ok(Vec::new());
     }
     let unknown_tagged_fields = vec![CallerPrincipal::question(), NodePrincipal::question()];
     let request = DescribeClusterRequest { unknown_tagged_fields, ..Default::default() };

@@ -15,6 +15,7 @@ mod disks;
 mod monitoring;
 mod node;
 mod mistakes;
+mod other_clusters;
 mod perf;
 mod queues;
 mod readers;

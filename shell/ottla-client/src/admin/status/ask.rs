@@ -92,6 +92,8 @@ struct AskRound<E: Env> {
     cluster_reporters: AtomicUsize,
     brokers: BTreeSet<i32>,
     cluster_id: Str,
+    /// The bootstrap address that has answered.
+    bootstrap: String,
     reports: mpsc::Sender<NodeReport>,
 }
 
@@ -105,6 +107,7 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     let deadline = env.now() + ASK_MAX;
     let options = ClientOptions { request_timeout: ASK_MAX, ..client.options().clone() };
     let (first, cluster_id, brokers) = first_answer(client, &options, deadline).await?;
+    let bootstrap = first.address().to_owned();
     let addresses = Vec::from_iter(brokers.iter().map(BrokerListing::address));
     let began = env.now();
     let _each_node_reports_it = wait_for_names(client, &addresses, names_limit).await;
@@ -119,6 +122,7 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
         cluster_reporters,
         brokers: ids,
         cluster_id: Str::copy_from(&cluster_id),
+        bootstrap: bootstrap.clone(),
         reports,
     });
     // Ask about the cluster on this connection too: behind a forwarded port, no other address may work.
@@ -150,6 +154,7 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
             NodeReport::ControllerBuilds(builds) => answers.controller_builds.extend(builds),
         }
     }
+    note_unreachable_brokers(&mut answers, &bootstrap);
     let best = reporter.and_then(|address| topics.remove_entry(&address));
     if let Some((address, cluster)) = best.or_else(|| topics.pop_first()) {
         answers.topics = cluster;
@@ -266,20 +271,25 @@ async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
     let opened = client.open_apart(Some(id), &address, options);
     let connection = match client.env().timeout(ASK_MAX, opened).await {
         Ok(Ok(connection)) => connection,
-        Ok(Err(Error::Connect { .. })) => return report_gone(&round, id).await,
+        Ok(Err(Error::Connect { .. })) => return report_gone(&round, id, Vec::new()).await,
         // A node without a report counts as silent.
         _ => return,
     };
-    let (is_other_node, log_dirs, is_closed, build) = tokio::join!(
+    let (cluster_id, is_other_node, log_dirs, is_closed, build) = tokio::join!(
+        connection.cluster_id(),
         connection.is_other_node(&round.cluster_id, id),
         questions::log_dirs(&connection),
         questions::is_closed(&connection, id),
         questions::build(&connection)
     );
-    match is_other_node {
-        Ok(false) => {}
-        Ok(true) => return report_gone(&round, id).await,
-        Err(_silent) => return,
+    // A node without a report counts as silent.
+    let (Ok(cluster_id), Ok(is_other_node)) = (cluster_id, is_other_node) else { return };
+    if cluster_id.is_some_and(|found| found != round.cluster_id) {
+        let finding = wrong_address("another cluster answers", &round.bootstrap, &address);
+        return report_gone(&round, id, vec![finding]).await;
+    }
+    if is_other_node {
+        return report_gone(&round, id, Vec::new()).await;
     }
     let contact = Some(NodeContact::Answers);
     let (log_dirs, findings) = log_dirs.unwrap_or_default();
@@ -289,8 +299,31 @@ async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
     report_cluster(round, connection).await;
 }
 
-async fn report_gone<E: Env>(round: &AskRound<E>, id: i32) {
-    let own = NodeAnswers { contact: Some(NodeContact::Gone), ..NodeAnswers::default() };
+/// The problem of a broker whose advertised address does not lead to it.
+fn wrong_address(result: &str, bootstrap: &str, address: &str) -> NodeFinding {
+    NodeFinding {
+        problem: "nodes are not at their advertised addresses: check advertised.listeners"
+            .to_owned(),
+        place: format!("{address} (named by {bootstrap}; {result})"),
+    }
+}
+
+/// A broker has answered at the bootstrap address. If none answers at its advertised address, those addresses are wrong.
+fn note_unreachable_brokers(answers: &mut ClusterAnswers, bootstrap: &str) {
+    let is_there = |own: &NodeAnswers| own.contact == Some(NodeContact::Answers);
+    if answers.nodes.values().any(is_there) {
+        return;
+    }
+    for broker in answers.brokers.iter().filter(|broker| !broker.fenced) {
+        let own = answers.nodes.entry(broker.id).or_default();
+        if own.findings.is_empty() && broker.address() != bootstrap {
+            own.findings.push(wrong_address("nothing answers", bootstrap, &broker.address()));
+        }
+    }
+}
+
+async fn report_gone<E: Env>(round: &AskRound<E>, id: i32, findings: Vec<NodeFinding>) {
+    let own = NodeAnswers { contact: Some(NodeContact::Gone), findings, ..NodeAnswers::default() };
     // Sending fails if the round has ended.
     let _late = round.reports.send(NodeReport::Node(id, own)).await;
 }

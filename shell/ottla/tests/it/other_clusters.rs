@@ -1,0 +1,56 @@
+//! Commands for a node that advertises another address than its own, as one behind a forwarded port does.
+
+use std::net::TcpListener;
+
+use crate::shell::BashSession;
+
+const START: &str = "exec ottla server --listen 127.0.0.1:0";
+
+#[test]
+fn no_command_acts_on_the_cluster_at_an_advertised_address() {
+    let other = BashSession::new("", START);
+    other.check("echo kept | ottla produce orders -b $B", true, "");
+    let folder = other.folder.path().display();
+    other.check(&format!("ottla backup create {folder}/backup -b $B"), true, "");
+    let state = "ottla apply --export --no-schemas -b $B; ottla consume orders --exit -b $B";
+    let before = other.check(state, true, "kept");
+
+    let advertised = other.node.address;
+    let start = format!("{START} --set advertised.listeners=PLAINTEXT://{advertised}");
+    let named = BashSession::new("printf 'topics:\\n  new: {}\\n' > cluster.yaml", &start);
+    for line in [
+        "echo stray | ottla produce orders -b $B".to_owned(),
+        "ottla consume orders --exit -b $B".to_owned(),
+        "ottla topic delete orders -b $B".to_owned(),
+        "ottla kafka-topics $S --delete --topic orders".to_owned(),
+        "ottla apply cluster.yaml -b $B".to_owned(),
+        format!("ottla mirror orders --prefix copy. --from {advertised} --to $B --exit"),
+        format!("ottla mirror orders --prefix copy. --from $B --to {advertised} --exit"),
+        "ottla backup create backup -b $B".to_owned(),
+        "ottla lake orders --to lake --exit -b $B".to_owned(),
+        "ottla queue work orders --exit -b $B -- true".to_owned(),
+        format!("ottla backup restore {folder}/backup --topic orders --as restored -b $B"),
+        "ottla cluster health -b $B".to_owned(),
+    ] {
+        let printed = named.check(&line, false, "advertised.listeners");
+        for address in [named.node.address, advertised] {
+            assert!(printed.contains(&address.to_string()), "{line}: {printed}");
+        }
+    }
+    assert_eq!(other.check(state, true, ""), before);
+}
+
+#[test]
+fn an_advertised_address_that_refuses_is_named_with_its_origin() {
+    // Nothing listens at this port of 127.0.0.2, and no other test can take it.
+    let reserved = TcpListener::bind("127.0.0.1:0").unwrap();
+    let advertised = format!("127.0.0.2:{}", reserved.local_addr().unwrap().port());
+    let start = format!("{START} --set advertised.listeners=PLAINTEXT://{advertised}");
+    let named = BashSession::new("", &start);
+    for line in ["ottla topic create orders --timeout 1 -b $B", "ottla cluster health -b $B"] {
+        let printed = named.check(line, false, "advertised.listeners");
+        for address in [&named.node.address.to_string(), &advertised] {
+            assert!(printed.contains(address), "{line}: {printed}");
+        }
+    }
+}
