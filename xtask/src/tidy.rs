@@ -3,6 +3,7 @@
 mod docs;
 mod bindings;
 mod floors;
+mod manual;
 mod names;
 mod order;
 mod plants;
@@ -31,6 +32,7 @@ pub(crate) fn run() -> Result<(), String> {
     scripts.retain(|file| file.path.starts_with("conformance/"));
     faults.extend(settings::check(&rust, &scripts));
     faults.extend(docs::check()?);
+    faults.extend(manual::check()?);
     if let Err(message) = codegen::run(true) {
         faults.push(message);
     }
