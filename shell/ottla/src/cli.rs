@@ -13,6 +13,8 @@ use ottla_tools::commands::{
     txn::TxnCommand, user::UserCommand,
 };
 
+pub(crate) mod help;
+
 /// Apache Kafka, rebuilt in Rust: broker, controller and command-line tool.
 #[derive(Debug, Parser)]
 #[command(name = "ottla", version = env!("OWN_VERSION"), args_conflicts_with_subcommands = true)]
@@ -40,11 +42,11 @@ pub(crate) enum Command {
     /// Write the records of topics to standard output.
     #[cfg(feature = "tools")]
     Consume(Consume),
-    /// List, describe, move and delete consumer groups.
+    /// List, describe, move and delete consumer groups, and show their lag.
     #[command(subcommand, alias = "groups")]
     #[cfg(feature = "tools")]
     Group(GroupCommand),
-    /// Use topics as work queues: run a command for each record, show share groups, send dead letters back.
+    /// Use topics as work queues: run a command or call a webhook for each record, and send dead letters back.
     #[command(subcommand, alias = "queues")]
     #[cfg(feature = "tools")]
     Queue(QueueCommand),

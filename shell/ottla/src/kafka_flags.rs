@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser};
 
-use crate::cli::Cli;
+use crate::cli::{Cli, help};
 
 pub(crate) fn parse(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
     // Each rewrite removes one flag.
@@ -17,6 +17,7 @@ pub(crate) fn parse(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
                     error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
                 rewrite(&mut line, &flag).ok_or_else(|| with_advice(error, &flag))?;
             }
+            Err(error) => return Err(help::complete(error, &line)),
             parsed => return parsed,
         }
     }

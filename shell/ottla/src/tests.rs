@@ -3,7 +3,7 @@
 use clap::{Arg, Args, Command, CommandFactory};
 use ottla_tools::commands::ClusterFlags;
 
-use crate::cli::{Cli, ServerFlags};
+use crate::cli::{Cli, ServerFlags, help};
 
 const UPDATE: &str = "UPDATE=1 cargo test -p ottla --lib reference";
 
@@ -62,6 +62,9 @@ fn section(command: &Command, parent: &str, shared: &[SharedFlags], page: &mut S
         }
     }
     *page += &format!("\n{}", table(&own));
+    if let Some(examples) = help::examples(&name["ottla ".len()..]) {
+        *page += &format!("\n```sh\n{examples}\n```\n");
+    }
     for verb in shown(command) {
         section(verb, &name, shared, page);
     }

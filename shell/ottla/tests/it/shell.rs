@@ -47,7 +47,7 @@ impl BashSession {
     }
 }
 
-fn bash(folder: &Folder, line: &str) -> Command {
+pub(crate) fn bash(folder: &Folder, line: &str) -> Command {
     let mut command = Command::new("/bin/bash");
     command.args(["--norc", "-ec", line]).env_clear().current_dir(folder.path());
     command.env("PATH", "bin:/usr/bin:/bin").env("OTTLA_HTTP_LISTEN", "off");
