@@ -17,8 +17,16 @@ export interface Broker {
   [Symbol.asyncDispose](): Promise<void>
 }
 
+export interface HttpBroker extends Broker {
+  /** The URL of the console, the schema registry, the REST proxy and live state, such as `http://127.0.0.1:40123`. */
+  readonly httpUrl: string
+}
+
 /** Starts a broker on a free port. Rejects with the broker's own message if it does not start. */
 export function start(options?: Options): Promise<Broker>
+
+/** Like `start`, and the broker also serves HTTP on a free port. Rejects if a setting turns off HTTP or the console. */
+export function startWithHttp(options?: Options): Promise<HttpBroker>
 
 /** Path of the binary. */
 export const binary: string

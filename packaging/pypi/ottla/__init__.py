@@ -31,10 +31,18 @@ class StartError(RuntimeError):
 
 
 class Broker:
-    """A running broker. `settings` are keys of server.properties; `topics` maps names to numbers of partitions."""
+    """A running broker. `settings` are keys of server.properties; `topics` maps names to numbers of partitions.
+
+    With `http`, it also serves the console, the schema registry, the REST proxy and live state, and `http_url` has their URL.
+    """
 
     def __init__(
-        self, settings: Mapping[str, object] | None = None, topics: Mapping[str, int] | None = None, timeout: float = 30
+        self,
+        settings: Mapping[str, object] | None = None,
+        topics: Mapping[str, int] | None = None,
+        timeout: float = 30,
+        *,
+        http: bool = False,
     ) -> None:
         self._folder = Path(tempfile.mkdtemp(prefix="ottla-"))
         (self._folder / "log").touch()
@@ -44,7 +52,10 @@ class Broker:
         self._owner = os.getpid()
         atexit.register(self.stop)
         try:
-            self.bootstrap_servers = self._start(settings or {}, timeout)
+            banner = self._start(settings or {}, timeout, http)
+            self.bootstrap_servers = banner.splitlines()[1].split()[-1]
+            if http:
+                self.http_url = _http_url(banner, settings or {})
             for name, partitions in (topics or {}).items():
                 self._create(name, partitions)
         except BaseException:
@@ -76,49 +87,59 @@ class Broker:
     def __exit__(self, *_: object) -> None:
         self.stop()
 
-    def _start(self, settings: Mapping[str, object], timeout: float) -> str:
+    def _start(self, settings: Mapping[str, object], timeout: float, http: bool) -> str:
         defaults = {
             "listeners": "PLAINTEXT://127.0.0.1:0",
             "log.dirs": self._folder / "data",
             "ottla.flush": "none",
-            "ottla.http.listen": "off",
+            "ottla.http.listen": "127.0.0.1:0" if http else "off",
         }
         flags = [f"--set={key}={value}" for key, value in {**defaults, **settings}.items()]
-        addresses: queue.Queue[str] = queue.Queue()
+        banners: queue.Queue[str] = queue.Queue()
         # Linux ends the broker with the thread that has started it, so that thread must be our own.
-        threading.Thread(target=self._run, args=(flags, addresses), daemon=True).start()
+        threading.Thread(target=self._run, args=(flags, banners), daemon=True).start()
         try:
-            address = addresses.get(timeout=timeout)
+            banner = banners.get(timeout=timeout)
         except queue.Empty:
             raise StartError(f"Ottla was not ready within {timeout} s\n{self.log()}") from None
-        if not address:
+        if not banner:
             raise StartError(self.log())
-        return address
+        return banner
 
-    def _run(self, flags: list[str], addresses: queue.Queue[str]) -> None:
+    def _run(self, flags: list[str], banners: queue.Queue[str]) -> None:
         command = [BINARY, "server", f"--with-parent={self._owner}", *flags]
         with (self._folder / "log").open("a") as log:
             try:
                 self._process = subprocess.Popen(
                     command, env=self._variables, stdout=subprocess.PIPE, stderr=log, text=True
                 )
+                banner = ""
                 with self._process:
                     for number, line in enumerate(self._process.stdout or []):
                         # The broker could not apply all of ottla.apply.file.
                         if number == 0 and ", but " in line:
                             print(line, end="", file=log, flush=True)
-                            addresses.put("")
-                        if number == 1:
-                            addresses.put(line.split()[-1])
+                            banners.put("")
+                        banner += line
+                        if line.startswith("  cluster "):
+                            banners.put(banner)
             except (OSError, ValueError) as error:
                 log.write(f"cannot run {BINARY}: {error}")
-        addresses.put("")
+        banners.put("")
 
     def _create(self, topic: str, partitions: int) -> None:
         command = [BINARY, "topic", "create", "-b", self.bootstrap_servers, f"--partitions={partitions}", "--", topic]
         done = subprocess.run(command, env=self._variables, capture_output=True, text=True, check=False)
         if done.returncode:
             raise StartError(done.stderr)
+
+
+def _http_url(banner: str, settings: Mapping[str, object]) -> str:
+    found = re.search(r"^ +console +(http\S+)", banner, re.MULTILINE)
+    if not found:
+        raise StartError("Ottla reported no HTTP address: do not turn off ottla.http.listen or ottla.console.enable")
+    # `localhost` can also mean ::1, where another program may have the same port.
+    return found[1] if "ottla.http.listen" in settings else found[1].replace("//localhost:", "//127.0.0.1:")
 
 
 def main() -> None:
