@@ -86,7 +86,9 @@ def changelog(version: str) -> str:
 
 def npm(binary: Binary, out: Path, level: int) -> Path:
     root = fresh(out / "ottla-npm")
-    shutil.copytree(PACKAGING / "npm", root, dirs_exist_ok=True)
+    shutil.copytree(PACKAGING / "npm", root, dirs_exist_ok=True, ignore=shutil.ignore_patterns("test"))
+    # Users import it by its file name. A map of `exports` would hide the paths that earlier versions allowed.
+    shutil.copy(REPOSITORY / "shell/ottla-http-proxy/assets/live-state.mjs", root)
     shutil.copy(REPOSITORY / "LICENSE", root)
     put(root / "bin/ottla", binary.content, 0o755)
     processor = {"x86_64": "x64", "aarch64": "arm64"}[binary.machine]

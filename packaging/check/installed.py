@@ -20,6 +20,7 @@ echo 'Hello Ottla user!' | ottla produce test-topic
 ottla consume test-topic --exit"""
 # An application's variable that would stop a broker.
 HOSTILE = {"KAFKA_NUM_PARTITIONS": "many"}
+NPM_SECONDS = 600
 EXTEND = b"EXTEND_TIMEOUT_USEC=60000000"
 
 IN_NODE = """
@@ -35,7 +36,7 @@ await assert.rejects(start({ settings: { 'num.partitions': 'few' } }), /few/)
 await assert.rejects(start({ topics: { 'no spaces': 1 } }), /no spaces/)
 """
 IN_PYTHON = """
-import concurrent.futures, subprocess, unittest, ottla
+import concurrent.futures, json, subprocess, unittest, urllib.request, ottla
 with concurrent.futures.ThreadPoolExecutor() as threads:
     started = threads.submit(ottla.Broker, {"auto.create.topics.enable": False}, {"orders": 3})
 with started.result() as kafka:
@@ -43,6 +44,13 @@ with started.result() as kafka:
     subprocess.run([ottla.BINARY, "consume", "orders", "--exit", "-b", kafka.bootstrap_servers], check=True)
 assert "stopped" in kafka.log()
 unittest.TestCase().assertRaisesRegex(ottla.StartError, "few", ottla.Broker, {"num.partitions": "few"})
+with ottla.Broker(topics={"a": 1}, http=True) as first, ottla.Broker(topics={"b": 1}, http=True) as second:
+    for broker, topics in [(first, ["a"]), (second, ["b"])]:
+        assert broker.http_url.startswith("http://127.0.0.1:"), broker.http_url
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        assert json.load(direct.open(f"{broker.http_url}/topics")) == topics
+with unittest.TestCase().assertRaisesRegex(ottla.StartError, "no HTTP address"):
+    ottla.Broker({"ottla.console.enable": False}, http=True)
 """
 
 
@@ -121,6 +129,16 @@ def the_npm_package_runs_a_broker(scratch: Path) -> None:
     use_in(folder, "node", "--input-type=module", "--eval", IN_NODE)
 
 
+def the_npm_package_has_types_and_follows_live_state(scratch: Path) -> None:
+    """Runs the tests of packaging/npm/test in a project that has only their tools and the package."""
+    folder = scratch / "typescript"
+    shutil.copytree(PACKAGING / "npm/test", folder, ignore=shutil.ignore_patterns("node_modules"))
+    options = ["--no-audit", "--no-fund", "--ignore-scripts", "--prefer-offline"]
+    run("npm", "ci", *options, cwd=folder, timeout=NPM_SECONDS)
+    run("npm", "install", "--no-save", *options, next(scratch.glob("*.tgz")), cwd=folder, timeout=NPM_SECONDS)
+    run("npm", "test", cwd=folder, timeout=NPM_SECONDS)
+
+
 def the_wheel_runs_a_broker(scratch: Path) -> None:
     folder = scratch / "python"
     run(sys.executable, "-m", "pip", "install", "--no-index", "--target", folder, next(scratch.glob("*.whl")))
@@ -185,6 +203,7 @@ def the_chart_names_the_image(release: Path) -> None:
 USES: list[Callable[[Path], str | None]] = [
     the_debian_package_does_the_main_job_and_reports_to_systemd,
     the_npm_package_runs_a_broker,
+    the_npm_package_has_types_and_follows_live_state,
     the_wheel_runs_a_broker,
 ]
 # These check files of the repository.
