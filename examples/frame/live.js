@@ -1,5 +1,5 @@
 // The current values of compacted topics. A node folds each topic, and sends its state and then each change as server-sent events.
-// Every node serves the module that follows them, as /live-state.mjs. This folder has a copy.
+// Every node serves the module that follows them, as /live-state.mjs. `npm install` copies it into this folder.
 import { BadRecord } from './formats.js'
 import { log, onStop } from './lifetime.js'
 import { LiveState } from './live-state.mjs'
