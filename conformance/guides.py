@@ -2,16 +2,20 @@
 
 usage: python3 conformance/guides.py BINARY [PAGE...]
 
-Each page in PAGES gets a node and a folder, which has the files of the first application.
+Each page in PAGES gets a node and an empty folder. A page is one of docs/guide, or is named as in reference/acknowledgements.
 
     ```js NAME            the block is saved as NAME; so is one of any other language
+    ```diff NAME          the block changes NAME. Its lines without "+" must stand there once
     ```console            each line after "$ " is run. It must succeed, and print the lines below it
     ```console eventually   a command is repeated until it does
     ```console fails      the commands must fail, and standard error counts as output
+    ```console terminal=N   the command runs on in that terminal. Later blocks of the terminal have its further output, and a
+                          last line "^C" stops it. With `any-order`, the lines of the block may come in any order
 
 In the output, "…" stands for any text within a line, and alone in its line for any lines. A command that ends with "&" runs
 until the page ends, and the next one waits for its output. "$ NAME=VALUE", also with "export", holds for the rest of the page.
 The ports 9092 and 9404 of localhost stand for the page's node. 9094 and 9192 to 9194 stand for free ones.
+A link to a page below <http://localhost:9404/console/> must answer at the end.
 """
 
 from __future__ import annotations
@@ -25,6 +29,8 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.error
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -33,18 +39,21 @@ sys.path.insert(0, str(REPOSITORY / "harness" / "python"))
 
 from harness.node import PORT_MARKS, Node, free_port
 
-GUIDES = REPOSITORY / "docs" / "guide"
+DOCS = REPOSITORY / "docs"
 KAFKAJS = REPOSITORY / "conformance" / "kafkajs"
 # The pages that need other packages of Node.js.
 PACKAGES = {"schema-commands": REPOSITORY / "conformance" / "schemas"}
-PAGES = """retention transactions queues first-application groups acknowledgements acls logins commands cluster configuration
+PAGES = """first-application retention queues groups acls logins commands cluster configuration
 backup balance http monitoring production quotas schemas schema-commands scripts secure slow streams tables
-tiered-storage tls upgrades webhooks live-state apply lake"""
+tiered-storage tls upgrades webhooks live-state apply lake reference/acknowledgements reference/retention"""
+# The pages that begin with programs of conformance/kafkajs, and must show them as they are.
+PROGRAMS = {"first-application": ["producer.js", "consumer.js"]}
 BLOCK = re.compile(r"^```(\w+) ?([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command goes on in the next line after a backslash, and within quotes.
 COMMAND = re.compile(r"""^\$ ((?:'[^']*'|"[^"]*"|\\\n|.)*)\n((?:(?!\$ ).*\n)*)""", re.MULTILINE)
 ASSIGNMENT = re.compile(r"export .*|\w+=(\$\(.*\)|\S)*")
 PORT = re.compile(r"(localhost:|127\.0\.0\.1:|--port )(9092|9404|9094|919[234])\b")
+CONSOLE_LINK = re.compile(r"<(http://localhost:9404/console/[^>]+)>")
 SECONDS_MAX = 90
 # A page waits much of its time.
 PAGES_AT_ONCE = 2
@@ -57,11 +66,47 @@ class Mismatch(Exception):
     """A command has not done what its page says."""
 
 
+class Running:
+    """A command that runs beside the later ones, and how much of its standard output the page has shown."""
+
+    def __init__(self, command: str, process: subprocess.Popen[bytes], output: Path, errors: Path) -> None:
+        self.command, self.process, self.output, self.errors = command, process, output, errors
+        self.shown = 0
+
+    def expect(self, expected: str, pattern: re.Pattern[str], is_ordered: bool) -> None:
+        deadline = time.monotonic() + SECONDS_MAX
+        while True:
+            has_ended, got = self.process.poll() is not None, self.unread()
+            if pattern.fullmatch(got) if is_ordered else sorted(got.splitlines(True)) == sorted(expected.splitlines(True)):
+                self.shown += len(got)
+                return
+            if has_ended or time.monotonic() > deadline:
+                raise self.mismatch(expected)
+            time.sleep(0.02)
+
+    def interrupt(self) -> None:
+        if self.process.poll() is not None:
+            raise self.mismatch("a command that runs until Ctrl-C\n")
+        os.killpg(self.process.pid, signal.SIGINT)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.process.wait(SECONDS_MAX)
+        if self.process.returncode not in (0, -signal.SIGINT) or self.unread():
+            raise self.mismatch("an end at Ctrl-C, without further output\n")
+
+    def unread(self) -> str:
+        return self.output.read_text()[self.shown :]
+
+    def mismatch(self, expected: str) -> Mismatch:
+        got = f"{self.unread()}{self.errors.read_text()}"
+        return Mismatch(f"$ {self.command}\nexpected:\n{expected}got, with exit code {self.process.poll()}:\n{got}")
+
+
 class Terminal:
     """The folder, the variables and the running commands of one page."""
 
     def __init__(self, folder: Path, variables: dict[str, str], ports: dict[str, int], ending: contextlib.ExitStack) -> None:
         self.folder, self.variables, self.ports, self.ending = folder, variables, ports, ending
+        self.running: dict[str, Running] = {}
 
     def with_ports(self, text: str) -> str:
         return PORT.sub(lambda found: f"{found[1]}{self.port(found[2])}", text)
@@ -72,10 +117,21 @@ class Terminal:
             self.ports |= {str(9192 + node): first + node for node in range(3)}
         return self.ports[written]
 
-    def save(self, page: str) -> None:
-        for language, name, text in BLOCK.findall(page):
-            if name and language != "console":
-                (self.folder / name).write_text(self.with_ports(text))
+    def save(self, language: str, name: str, text: str) -> None:
+        file, text = self.folder / name, self.with_ports(text)
+        file.write_text(patched(file.read_text(), text) if language == "diff" else text)
+
+    def enter_in(self, terminal: str, block: str, marks: list[str]) -> None:
+        expected = block.removesuffix("^C\n")
+        if found := COMMAND.fullmatch(expected):
+            if terminal in self.running:
+                raise Mismatch(f"$ {found[1]}\n{terminal} still runs {self.running[terminal].command}")
+            self.running[terminal], expected = self.spawn(self.with_ports(found[1])), found[2]
+        elif terminal not in self.running:
+            raise Mismatch(f"nothing runs in {terminal} that could print:\n{block}")
+        self.running[terminal].expect(expected, self.pattern(expected), "any-order" not in marks)
+        if block.endswith("^C\n"):
+            self.running.pop(terminal).interrupt()
 
     def enter(self, command: str, expected: str, marks: list[str]) -> None:
         command, pattern = self.with_ports(command), self.pattern(expected)
@@ -113,6 +169,13 @@ class Terminal:
             time.sleep(0.2)
 
     def start(self, command: str, expected: str, pattern: re.Pattern[str]) -> None:
+        started, deadline = self.spawn(command), time.monotonic() + SECONDS_MAX
+        while not pattern.match(started.unread()):
+            if started.process.poll() is not None or time.monotonic() > deadline:
+                raise started.mismatch(expected)
+            time.sleep(0.02)
+
+    def spawn(self, command: str) -> Running:
         logs = Path(tempfile.mkdtemp(dir=self.folder))
         output, errors = logs / "output", logs / "errors"
         # The usual HTTP port is left to other tests.
@@ -124,11 +187,22 @@ class Terminal:
                 line, cwd=self.folder, env=variables, stdin=subprocess.DEVNULL, stdout=out, stderr=err, start_new_session=True
             )
         self.ending.callback(end, process)
-        deadline = time.monotonic() + SECONDS_MAX
-        while not pattern.match(got := output.read_text()):
-            if process.poll() is not None or time.monotonic() > deadline:
-                raise Mismatch(f"$ {command}&\nexpected:\n{expected}got:\n{got}{errors.read_text()}")
-            time.sleep(0.02)
+        return Running(command, process, output, errors)
+
+    def visit(self, link: str) -> None:
+        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            without_proxy.open(self.with_ports(link), timeout=SECONDS_MAX).close()
+        except urllib.error.URLError as error:
+            raise Mismatch(f"{link}: {error}") from error
+
+
+def patched(text: str, diff: str) -> str:
+    lines = diff.splitlines()
+    before, after = ("".join(f"\n{line[1:]}" for line in lines if not line.startswith(sign)) + "\n" for sign in "+-")
+    if f"\n{text}".count(before) != 1:
+        raise Mismatch(f"these lines do not stand once in the file:{before}")
+    return f"\n{text}".replace(before, after)[1:]
 
 
 def end(process: subprocess.Popen[bytes]) -> None:
@@ -150,7 +224,7 @@ def free_ports_of_a_cluster() -> int:
 
 
 def run_page(binary: Path, name: str) -> bool:
-    page, began = (GUIDES / f"{name}.md").read_text(), time.monotonic()
+    page, began = (DOCS / ("" if "/" in name else "guide") / f"{name}.md").read_text(), time.monotonic()
     with contextlib.ExitStack() as ending:
         # The nodes of a killed `cluster start` may still write for a moment.
         folder = Path(ending.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
@@ -171,8 +245,10 @@ def run_page(binary: Path, name: str) -> bool:
             add_duckdb(folder, variables)
         ports = {"9092": int(node.address.split(":")[1]), "9404": http, "9094": free_port()}
         terminal = Terminal(folder, variables, ports, ending)
-        terminal.save((GUIDES / "first-application.md").read_text())
         try:
+            for program in PROGRAMS.get(name, []):
+                if f"```js {program}\n{(KAFKAJS / program).read_text()}```" not in page:
+                    raise Mismatch(f"the page does not show conformance/kafkajs/{program} as it is")
             commands = run_blocks(terminal, page)
         except Mismatch as mismatch:
             print(f"FAILED {name}: {mismatch}", flush=True)
@@ -192,11 +268,21 @@ def add_duckdb(folder: Path, variables: dict[str, str]) -> None:
 
 def run_blocks(terminal: Terminal, page: str) -> int:
     commands = 0
-    for block in BLOCK.finditer(page):
-        terminal.save(block[0])
-        for command, expected in COMMAND.findall(block[3]) if block[1] == "console" else []:
-            terminal.enter(command, expected, block[2].split())
-            commands += 1
+    for language, words, text in BLOCK.findall(page):
+        marks = words.split()
+        if language != "console":
+            if words:
+                terminal.save(language, words, text)
+            continue
+        entries = COMMAND.findall(text)
+        commands += len(entries)
+        if other := next((mark for mark in marks if mark.startswith("terminal=")), None):
+            terminal.enter_in(other, text, marks)
+        else:
+            for command, expected in entries:
+                terminal.enter(command, expected, marks)
+    for link in CONSOLE_LINK.findall(page):
+        terminal.visit(link)
     if commands == 0:
         raise Mismatch("the page has no command to run")
     return commands
