@@ -1,8 +1,10 @@
 // Uses the installed package as its users do. `tsc` has checked the programs and written them to built/.
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { readdirSync } from 'node:fs'
+import { copyFileSync, readdirSync } from 'node:fs'
+import { basename } from 'node:path'
 import { test } from 'node:test'
+import { build } from 'vite'
 import * as http from './built/http.mjs'
 import * as released from './built/release-0.6.0.cjs'
 
@@ -22,6 +24,23 @@ test('the types pass with each module resolution, with and without the types of 
   compile('--module preserve --moduleResolution bundler --lib es2022 --types node', programs)
   compile('--module preserve --moduleResolution bundler --lib es2022,dom --typeRoots none', [PAGE])
   compile('--module nodenext --lib es2022 --typeRoots none', [PAGE])
+})
+
+test('a saved copy of the module passes strict tsc', () => {
+  copyFileSync('node_modules/ottla/live-state.mjs', 'saved.mjs')
+  const flags = '--allowJs --checkJs --noUncheckedIndexedAccess --exactOptionalPropertyTypes --module nodenext'
+  compile(`${flags} --lib es2022 --types node`, ['saved.mjs'])
+  compile(`${flags} --lib es2022,dom --typeRoots none`, ['saved.mjs'])
+})
+
+test('a bundle for browsers has only the page and the module', async () => {
+  const rollupOptions = { input: PAGE, preserveEntrySignatures: 'strict' }
+  // Without inlining, each file that the bundler takes for an asset is an output of its own.
+  const { output } = await build({ logLevel: 'error', build: { write: false, assetsInlineLimit: 0, rollupOptions } })
+  assert.deepEqual(
+    output.map(file => file.moduleIds?.map(id => basename(id)) ?? file.fileName),
+    [['live-state.mjs', 'page.mts']],
+  )
 })
 
 /** @param {string} flags @param {string[]} files */
