@@ -17,6 +17,8 @@ const RETRY_MIN_MS = 250
 const RETRY_MAX_MS = 4000
 /** A node locks an address out after too many failed logins. */
 const LOGIN_RETRY_MS = 30_000
+/** With `import.meta.url` inside `new URL`, a bundler would add the npm package's index.js to the page as an asset. */
+const MODULE_URL = import.meta.url
 
 export class LiveState {
   /** The maps are current only while this is `live`. Until then they keep their last values. @type {Status} */
@@ -43,7 +45,7 @@ export class LiveState {
    */
   constructor({
     topics,
-    nodes = [new URL('.', import.meta.url).href],
+    nodes = [new URL('.', MODULE_URL).href],
     query,
     request,
     read = record => record.value,
@@ -77,8 +79,9 @@ export class LiveState {
   /** @param {number} attempt */
   async #connect(attempt) {
     const { nodes } = this.#options
+    const node = /** @type {string} */ (nodes[attempt % nodes.length])
     this.#request = new AbortController()
-    const error = await this.#follow(nodes[attempt % nodes.length]).catch(error => error)
+    const error = await this.#follow(node).catch(error => error)
     clearTimeout(this.#timer)
     this.#request.abort()
     if (this.status === 'closed') return
@@ -97,9 +100,11 @@ export class LiveState {
     this.#expectData()
     const options = typeof request === 'function' ? await request() : request
     const noAnswer = setTimeout(() => this.#report('connecting', NO_ANSWER), ANSWER_MS)
-    const response = await fetch(url, { ...options, cache: 'no-store', signal }).finally(() => clearTimeout(noAnswer))
+    const init = { ...options, cache: /** @type {const} */ ('no-store'), signal }
+    const response = await fetch(url, init).finally(() => clearTimeout(noAnswer))
     const delay = new StreamDelay()
     if (!response.ok || !response.body || !response.headers.get('content-type')?.startsWith('text/event-stream')) {
+      /** @type {any} */
       const body = await response.json().catch(() => undefined)
       throw new Error(body?.message ?? `got status ${response.status} in place of a stream`, { cause: response.status })
     }
@@ -228,7 +233,8 @@ function textOf(record) {
 
 /** @param {Query | undefined} query */
 function parametersOf(query) {
-  if (typeof query !== 'object' || query === null || Symbol.iterator in query) return new URLSearchParams(query ?? '')
+  if (typeof query !== 'object' || query === null || Symbol.iterator in query)
+    return new URLSearchParams(/** @type {string | [string, string][] | URLSearchParams} */ (query ?? ''))
   const parameters = new URLSearchParams()
   for (const [name, values] of Object.entries(query)) {
     if (Array.isArray(values) && values.length === 0) throw new Error(`the list for ${name} is empty`)
