@@ -84,6 +84,12 @@ struct FailurePage<'a> {
     message: &'a str,
 }
 
+#[derive(Template)]
+#[template(path = "closed.html")]
+struct ClosedPage<'a> {
+    title: &'a str,
+}
+
 impl PageContext {
     /// The whole document of a page.
     pub fn document<P: ConsolePage>(&self, page: &P) -> askama::Result<String> {
@@ -104,6 +110,12 @@ impl PageContext {
             _ => "The cluster cannot answer",
         };
         self.without_section(title, FailurePage { title, message }.to_string())
+    }
+
+    /// The document for a visitor who cannot log in, because the node has no users.
+    pub fn closed(&self) -> String {
+        let title = "The console is closed";
+        self.without_section(title, ClosedPage { title }.to_string())
     }
 
     pub fn login(&self, page: &LoginPage<'_>) -> String {

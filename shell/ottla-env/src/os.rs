@@ -62,6 +62,6 @@ pub use panic::end_process_on_panic;
 pub use process::{OsProcess, end_with_parent};
 pub use processors::{on_all_processors, processors};
 pub use signals::{ShutdownSignals, Signal, shutdown_signal};
-pub use surroundings::{Sibling, default_gateways, mount_points};
+pub use surroundings::{Mount, Sibling, default_gateways, mount_points, mounts};
 pub use systemd::{notify_systemd, systemd_watchdog};
 pub use turns::aside;

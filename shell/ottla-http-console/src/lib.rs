@@ -6,7 +6,7 @@
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
-use ottla_http::{BrowserPages, FailureWriter, RouteTable};
+use ottla_http::{BrowserPages, FailureWriter, PAGE_CLOSED, RouteTable};
 
 mod stats;
 
@@ -79,5 +79,10 @@ fn guards() -> HeaderMap {
 fn failure(head: &Parts) -> FailureWriter {
     let place = frame::place_of(head);
     let visit = frame::session_context(head);
-    Box::new(move |error| place.make_relative(visit.failure(error.status.as_u16(), &error.message)))
+    Box::new(move |error| {
+        place.make_relative(match error.code {
+            PAGE_CLOSED => visit.closed(),
+            _ => visit.failure(error.status.as_u16(), &error.message),
+        })
+    })
 }

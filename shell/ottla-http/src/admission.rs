@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::http::request::Parts;
 use ottla_broker::callers::{CallerLogin, CallerRefusal, Credentials, HttpCaller, login_listener};
@@ -21,6 +22,10 @@ use crate::started::StartedNode;
 
 /// The error code of a 401 for which a browser must not ask for a password.
 pub(crate) const SESSION_ENDED: u32 = 40102;
+/// The error code of a 401 for a page of a node that has no users. Only the writer of that page gets it.
+pub const PAGE_CLOSED: u32 = 40103;
+/// The variable that admits callers without a login.
+const ANONYMOUS_VARIABLE: &str = "OTTLA_HTTP_ANONYMOUS_ENABLE=true";
 
 /// The settings for authentication and authorization. None of them changes while the node runs.
 pub(crate) struct AdmissionRules {
@@ -75,6 +80,11 @@ impl AdmissionRules {
         }
     }
 
+    /// Whether the error asks for a login although no password can succeed, because the node has no users.
+    pub(crate) fn is_closed(&self, error: &HttpError) -> bool {
+        error.status == StatusCode::UNAUTHORIZED && !self.has_users
+    }
+
     /// Clients that are set up for another server send a password even to a node without users.
     fn authorization<'a>(&self, head: &'a Parts) -> Option<&'a HeaderValue> {
         if self.has_users { head.headers.get(AUTHORIZATION) } else { None }
@@ -118,7 +128,7 @@ impl AdmissionRules {
     fn needs_login(&self, right: RouteRight, is_unguarded: bool) -> HttpError {
         let or_else = match right {
             RouteRight::Metrics => "ottla.http.metrics.login.enable=false",
-            _ => "ottla.http.anonymous.enable=true",
+            _ => &format!("ottla.http.anonymous.enable=true (the variable {ANONYMOUS_VARIABLE})"),
         };
         let how = match self.has_users {
             true => "send a user and a password (Basic) or a token (Bearer)",
@@ -130,17 +140,35 @@ impl AdmissionRules {
     }
 }
 
+/// The line for the log if nobody can use the console at this address. `is_private` says that the address is a loopback address.
+pub(crate) fn closed_console_note(
+    config: &BrokerConfig,
+    url: &str,
+    is_private: bool,
+) -> Option<String> {
+    let is_open = config.ottla.http_anonymous || is_private && is_unguarded(config);
+    (!is_open && !has_authentication(config)).then(|| {
+        format!(
+            "the console and the schema registry at {url} are closed, because this node has no logins; the variable \
+             {ANONYMOUS_VARIABLE} opens them to everybody who reaches that port"
+        )
+    })
+}
+
 /// Whether the node has neither authentication nor ACLs. That can change while it runs, because `ssl.client.auth` can.
 fn is_unguarded(config: &BrokerConfig) -> bool {
+    !config.has_authorizer() && !has_authentication(config)
+}
+
+/// Whether a listener for clients has SASL, or asks for a client certificate.
+fn has_authentication(config: &BrokerConfig) -> bool {
     let asks_for_certificate = |one: &NodeListener| {
         let asks = secured::tls_text(&config.layers, &one.name, one.protocol, "ssl.client.auth");
         asks.is_some_and(|text| !text.trim().eq_ignore_ascii_case("none"))
     };
     let mut listeners = config.served_listeners().filter(|one| !one.is_controller);
-    !config.has_authorizer()
-        && !listeners.any(|one| {
-            one.protocol.has_login() || one.protocol.has_tls() && asks_for_certificate(one)
-        })
+    listeners
+        .any(|one| one.protocol.has_login() || one.protocol.has_tls() && asks_for_certificate(one))
 }
 
 fn check_right(right: RouteRight, call: &HttpCall) -> HttpResult<()> {

@@ -13,7 +13,7 @@ use hyper::{Method, Request, StatusCode};
 use ottla_broker::callers::HttpCaller;
 use ottla_env::os::OsEnv;
 
-use crate::admission::{AdmissionRules, SESSION_ENDED};
+use crate::admission::{AdmissionRules, PAGE_CLOSED, SESSION_ENDED};
 use crate::answer::{self, HTML, HttpBody, HttpResponse, JSON, TEXT};
 use crate::call::HttpCall;
 use crate::error::{HttpError, HttpResult};
@@ -21,7 +21,7 @@ use crate::memory::HttpMemory;
 use crate::peer::HttpPeer;
 use crate::prefix::{self, PathPrefixes};
 use crate::route::{HttpRoute, RouteRight};
-use crate::sites::SiteTarget;
+use crate::sites::{self, SiteTarget};
 use crate::started::StartedNode;
 use crate::table::RouteTable;
 use crate::work::{self, SHORT_BYTES_MAX};
@@ -85,19 +85,27 @@ impl HttpDispatcher {
         });
         let error_type =
             route.map_or_else(|| wants_json(&head.headers).then_some(JSON), HttpRoute::error_type);
+        let is_browser = shown.is_some() || sites::is_from_browser(&head.headers);
         let (answered, granted) = match (granted, route) {
             (Err(error), _) => (Err(error), HeaderMap::new()),
             (Ok(granted), None) => (self.without_route(&head, error_type), granted),
             (Ok(granted), Some(route)) => (self.call(route, peer, head, body).await, granted),
         };
+        let is_closed = answered.as_ref().is_err_and(|error| self.rules.is_closed(error));
         let mut response = answered.unwrap_or_else(|error| match (try_again, write_page) {
             (Some(try_again), _) if error.status.is_server_error() => try_again(&error),
             (_, Some(write)) => {
+                let error =
+                    if is_closed { HttpError { code: PAGE_CLOSED, ..error } } else { error };
                 failure(&error, Some(HTML)).map(|_| HttpBody::Whole(write(&error).into()))
             }
             (_, None) => failure(&error, error_type),
         });
         let headers = response.headers_mut();
+        if is_closed && is_browser {
+            // With this header the browser would ask for a password, instead of showing the response.
+            headers.remove(header::WWW_AUTHENTICATE);
+        }
         // No other origin may read a console page, not even one that CORS allows for the other routes.
         headers.extend(pages.map_or(granted, |pages| (pages.guards)()));
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

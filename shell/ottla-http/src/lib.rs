@@ -66,6 +66,7 @@ mod server;
 
 mod probe;
 
+pub use admission::PAGE_CLOSED;
 pub use hyper::http::Extensions;
 pub use probe::probe;
 pub use scrapes::MirrorPage;

@@ -13,7 +13,7 @@ use ottla_config::{BrokerConfig, HttpAddress, http_addresses};
 use ottla_env::os::{OsEnv, OsListener};
 use ottla_env::{Env, Listener, Task};
 
-use crate::admission::AdmissionRules;
+use crate::admission::{self, AdmissionRules};
 use crate::connection::AcceptedPeer;
 use crate::dispatch::HttpDispatcher;
 use crate::memory::HttpMemory;
@@ -39,6 +39,7 @@ pub struct HttpServer {
     dispatcher: Arc<HttpDispatcher>,
     tasks: Vec<Task>,
     console_url: Option<String>,
+    closed_console_note: Option<String>,
 }
 
 impl HttpServer {
@@ -109,8 +110,11 @@ impl HttpServer {
         let own_hosts = own_hosts.chain(advertised.transpose()?);
         let has_console = table.pages.is_some() && config.is_broker();
         let rules = AdmissionRules::new(config, SiteRules::new(env, config, own_hosts), sign_on);
-        let console_url = if has_console { listeners.first() } else { None };
-        let console_url = console_url.map(|(one, (address, _))| url_of(one, *address));
+        let console = if has_console { listeners.first() } else { None };
+        let console_url = console.map(|(one, (address, _))| url_of(one, *address));
+        let closed_console_note = console.and_then(|(one, (address, _))| {
+            admission::closed_console_note(config, &url_of(one, *address), is_private(*address))
+        });
         let prefixes = PathPrefixes::new(config, &table.routes)?;
         let dispatcher = Arc::new(HttpDispatcher {
             env: env.clone(),
@@ -135,12 +139,19 @@ impl HttpServer {
             tasks.push(env.control_plane().spawn_lasting("http", accepting));
         }
         warn_of_open_metrics(config);
-        Ok(Some(Self { dispatcher, tasks, console_url }))
+        Ok(Some(Self { dispatcher, tasks, console_url, closed_console_note }))
     }
 
     /// The address of the console for a browser on this machine, if the node has one.
     pub fn console_url(&self) -> Option<&str> {
         self.console_url.as_deref()
+    }
+
+    /// Logs how to open the console, if [`HttpServer::console_url`] admits nobody.
+    pub fn report_closed_console(&self) {
+        if let Some(note) = &self.closed_console_note {
+            tracing::info!("{note}");
+        }
     }
 
     /// Begins to serve the routes that need a node that has started. `mirror` adds to its metrics, and routes find `parts`
@@ -171,6 +182,11 @@ fn warn_of_open_metrics(config: &BrokerConfig) {
              say; set ottla.http.metrics.login.enable=true to ask for a login"
         );
     }
+}
+
+/// Whether only this machine can reach a listener.
+fn is_private(bound: SocketAddr) -> bool {
+    bound.ip().to_canonical().is_loopback()
 }
 
 fn url_of(wanted: &HttpAddress, bound: SocketAddr) -> String {
@@ -235,7 +251,7 @@ async fn accept(
     pending: Arc<PendingConnections>,
 ) {
     let env = dispatcher.env.control_plane();
-    let is_private = bound.ip().to_canonical().is_loopback();
+    let is_private = is_private(bound);
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {

@@ -7,6 +7,7 @@ use ottla_tools::output;
 
 pub(crate) mod container;
 pub(crate) mod logins;
+pub(crate) mod volumes;
 pub(crate) mod zookeeper;
 
 #[cfg(feature = "schemas")]

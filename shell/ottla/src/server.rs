@@ -17,8 +17,8 @@ use ottla_tools::exit::Exit;
 use ottla_tools::output::announce;
 
 use crate::cli::ServerFlags;
-use crate::drop_in::container;
 use crate::drop_in::zookeeper::discovery::{self, Discovery};
+use crate::drop_in::{container, volumes};
 use crate::join::{self, JoinState};
 use crate::loading::{self, Loaded};
 use crate::logging::{self, report as log};
@@ -196,6 +196,7 @@ async fn serve(
     let report_ready = || {
         announce(&banner(&broker, &config, console_url, (env.now() - started).as_millis()));
         readiness::ready(config.node_id, loaded.as_kafka);
+        http.iter().for_each(HttpServer::report_closed_console);
         warn_of_settings(&broker, &config, loaded);
     };
     let failed = tokio::select! {
@@ -248,7 +249,8 @@ async fn become_ready(
 fn warn_of_settings(broker: &Broker<OsEnv>, config: &BrokerConfig, loaded: &Loaded) {
     container::address_notes(config).iter().for_each(|note| tracing::info!("{note}"));
     let exposed = exposure::warnings(config, broker.local_addrs());
-    for warning in loaded.mistakes.iter().chain(&loaded.warnings).chain(&exposed) {
+    let unused = volumes::warning(config);
+    for warning in loaded.mistakes.iter().chain(&loaded.warnings).chain(&exposed).chain(&unused) {
         tracing::warn!("{warning}");
     }
 }

@@ -8,14 +8,43 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The folders at which file systems are mounted. Spaces stay escaped as `\040`.
+/// A mounted file system.
+#[derive(Debug)]
+pub struct Mount {
+    /// The folder at which it is mounted.
+    pub point: PathBuf,
+    /// The folder within the file system that is mounted. It is `/`, except for a bind mount.
+    pub root: PathBuf,
+    /// The type, such as `ext4` or `tmpfs`.
+    pub file_system: String,
+    pub is_read_only: bool,
+}
+
+/// The mounts that this process sees, in the order of /proc/self/mountinfo.
+///
+/// # Errors
+/// If /proc cannot be read.
+pub fn mounts() -> io::Result<Vec<Mount>> {
+    let path = |field: &str| PathBuf::from(field.replace(r"\040", " "));
+    let mount = |line: &str| {
+        let mut fields = line.split(' ').skip(3);
+        Some(Mount {
+            root: path(fields.next()?),
+            point: path(fields.next()?),
+            is_read_only: fields.next()?.split(',').any(|option| option == "ro"),
+            file_system: fields.skip_while(|field| *field != "-").nth(1)?.to_owned(),
+        })
+    };
+    let table = fs::read("/proc/self/mountinfo")?;
+    Ok(String::from_utf8_lossy(&table).lines().filter_map(mount).collect())
+}
+
+/// The folders at which file systems are mounted.
 ///
 /// # Errors
 /// If /proc cannot be read.
 pub fn mount_points() -> io::Result<Vec<PathBuf>> {
-    let table = fs::read("/proc/self/mountinfo")?;
-    let table = String::from_utf8_lossy(&table);
-    Ok(table.lines().filter_map(|line| line.split(' ').nth(4)).map(PathBuf::from).collect())
+    Ok(mounts()?.into_iter().map(|mount| mount.point).collect())
 }
 
 /// The gateways of the default IPv4 routes.

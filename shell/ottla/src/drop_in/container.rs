@@ -13,7 +13,7 @@ use ottla_log::kafka_dir::META_PROPERTIES;
 /// The environment variable that Ottla's container image sets, by which a node knows that it runs in the image.
 pub(crate) const VARIABLE: &str = "OTTLA_IMAGE";
 /// The data directories of the Kafka images. Ottla's own comes last, because the container engine always mounts a volume there.
-const DATA_DIRS: [&str; 4] =
+pub(super) const DATA_DIRS: [&str; 4] =
     ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/var/lib/kafka/data"];
 /// Connections from the host of Docker Desktop may come from this address instead of the gateway's.
 const DOCKER_DESKTOP: &str = "192.168.65.1";

@@ -28,6 +28,41 @@ fn only_a_loopback_address_of_an_unguarded_node_is_open_without_a_setting() {
 }
 
 #[test]
+fn a_closed_console_names_its_variable_and_asks_for_no_password() {
+    const VARIABLE: &str = "OTTLA_HTTP_ANONYMOUS_ENABLE=true";
+    let everywhere = "ottla.http.listen=0.0.0.0:0";
+    let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let logins = [
+        everywhere,
+        "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512",
+    ];
+    // Each case has the settings, the status, and whether the console is closed to everybody.
+    for (settings, status, is_closed) in [
+        (&[everywhere][..], 401, true),
+        (&[acls], 401, true),
+        (&logins, 401, false),
+        (&[everywhere, "ottla.http.anonymous.enable=true"], 200, false),
+        (&[], 200, false),
+    ] {
+        let node = WebNode::start(settings);
+        let browser = node.client().with("Accept: text/html").with("User-Agent: Mozilla/5.0");
+        let mut page = browser.get("/console/topics");
+        assert_eq!(page.status, status, "{settings:?}");
+        let text = page.text();
+        let says = [VARIABLE, "The console is closed"].map(|part| text.contains(part));
+        assert_eq!(says, [is_closed; 2], "{text}");
+        let asks = |response: &WebResponse| response.header("www-authenticate").is_some();
+        let prompts = [asks(&page), asks(&browser.get("/subjects"))];
+        assert_eq!(prompts, [status == 401 && !is_closed; 2], "{settings:?}");
+
+        let mut of_program = node.client().get("/subjects");
+        assert_eq!((of_program.status, asks(&of_program)), (status, status == 401));
+        assert_eq!(of_program.text().contains(r#""error_code":40101"#), status == 401);
+    }
+}
+
+#[test]
 fn pages_of_other_sites_get_nothing() {
     let node = WebNode::start(&[
         "ottla.http.allowed.origins=https://shop.example",
