@@ -1,8 +1,9 @@
-"""Builds Ottla's container image and packages. Needs Python 3.11; `image` and `deb` need Debian's apt and dpkg.
+"""Builds Ottla's container image and packages. Needs Python 3.11; `image`, `layer` and `deb` need Debian's apt and dpkg.
 
 dist     all files of a release, with their checksums; needs helm, and what `static` needs unless --binary is given
 archive  the binary as a tar.gz, for install.sh and cargo binstall
 image    the root folder, and an archive for `docker load` or `podman load`
+layer    the files of the image as a tar, for the Dockerfile
 deb      a Debian package with a systemd unit, completions and man pages
 npm      an npm package that carries the binary
 wheel    a Python package that carries the binary
@@ -16,6 +17,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import image
 import release
 from binary import DEBIAN_NAMES, REPOSITORY, Binary, build_release, build_static
 from release import KINDS
@@ -25,7 +27,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         "packaging/build", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
-    parser.add_argument("kinds", nargs="+", choices=[*KINDS, "static", "dist"])
+    parser.add_argument("kinds", nargs="+", choices=[*KINDS, "layer", "static", "dist"])
     packed = "the binary to pack; without it, cargo builds a release. dist takes one for each processor"
     parser.add_argument("--binary", type=Path, action="append", default=[], help=packed)
     parser.add_argument("--native", type=Path, help="a binary that runs here, if --binary is for another processor")
@@ -48,7 +50,8 @@ def main() -> None:
             print(*release.build(binaries, flags.native, out, level), sep="\n")
         else:
             for path in flags.binary or [build_release()]:
-                print(KINDS[kind](Binary(path, flags.native), out, level))
+                binary = Binary(path, flags.native)
+                print(image.build_layer(binary, out) if kind == "layer" else KINDS[kind](binary, out, level))
 
 
 try:

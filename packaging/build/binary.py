@@ -15,6 +15,8 @@ REPOSITORY = PACKAGING.parent
 DEBIAN_NAMES = {"x86_64": "amd64", "aarch64": "arm64"}
 ELF_MACHINES = {b"\x3e\0": "x86_64", b"\xb7\0": "aarch64"}
 SUMMARY = "Event streaming broker that is compatible with Apache Kafka"
+# The memory to allow for each compiler of a release build.
+COMPILER_BYTES = 1800 << 20
 
 
 class Binary:
@@ -70,8 +72,15 @@ def fresh(folder: Path) -> Path:
 
 
 def build_release() -> Path:
-    output("cargo", "build", "--release", "--locked", "-p", "ottla", "--target-dir", "target", folder=REPOSITORY)
+    jobs = os.environ.get("CARGO_BUILD_JOBS") or str(jobs_that_fit())
+    output("cargo", "build", "--release", "--locked", "-p", "ottla", "--jobs", jobs, "--target-dir", "target", folder=REPOSITORY)
     return REPOSITORY / "target/release/ottla"
+
+
+def jobs_that_fit() -> int:
+    """Cargo starts a compiler for each processor, but Docker Desktop's virtual machine has all processors and little memory."""
+    memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    return max(1, min(len(os.sched_getaffinity(0)), memory_bytes // COMPILER_BYTES))
 
 
 def build_static(machine: str, profile: str) -> Path:

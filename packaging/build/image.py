@@ -15,7 +15,9 @@ from typing import Any
 
 from binary import PACKAGING, REPOSITORY, SUMMARY, Binary, fresh, output, put
 
-NAME = "ottla/ottla"
+# No engine looks for the first name on another machine. The second is for files that were written for releases up to 0.6.0. The
+# project does not own it on Docker Hub, so nothing of ours may pull it.
+NAMES = ["localhost/ottla", "docker.io/ottla/ottla"]
 # Busybox's nc lacks -z, and it has no pgrep. Health checks use both.
 PACKAGES = "libc6 libgcc-s1 bash libtinfo6 busybox netcat-openbsd libbsd0 libmd0 toybox libcrypt1 tini ca-certificates"
 APPLETS = """[ awk base64 basename cat chgrp chmod chown clear cmp cp cut date dd df diff dirname du echo egrep env expr
@@ -36,6 +38,7 @@ SCRIPTS = {
     "hook": "etc/confluent/docker/configure etc/confluent/docker/ensure etc/confluent/docker/bash-config "
     "etc/confluent/docker/configureDefaults opt/bitnami/scripts/kafka/setup.sh",
     "entrypoint": "opt/bitnami/scripts/kafka/entrypoint.sh entrypoint.sh",
+    "ottla-entrypoint": "usr/libexec/ottla-entrypoint",
     "zkServer": "usr/bin/zkServer.sh",
 }
 SETTINGS = """etc/kafka/kafka etc/kafka/server etc/kafka/zookeeper opt/kafka/config/server opt/kafka/config/kraft/server
@@ -54,14 +57,25 @@ LINKS = {
 
 
 def build(binary: Binary, out: Path, level: int) -> Path:
+    archive = out / f"ottla-{binary.version}-{binary.architecture}.image.tar"
+    write_archive(archive, layer_of(build_root(binary, out)), binary, level)
+    return archive
+
+
+def build_layer(binary: Binary, out: Path) -> Path:
+    """The image's files with their owners, which the Dockerfile unpacks."""
+    layer = out / f"ottla-{binary.version}-{binary.architecture}.layer.tar"
+    layer.write_bytes(layer_of(build_root(binary, out)))
+    return layer
+
+
+def build_root(binary: Binary, out: Path) -> Path:
     root = fresh(out / "ottla-root")
     unpack_debian(root, out / f"apt-{binary.architecture}", binary.architecture)
     if binary.glibc and f"GLIBC_2.{binary.glibc}".encode() not in next(root.glob("usr/lib/*/libc.so.6")).read_bytes():
         raise SystemExit(f"the binary needs glibc 2.{binary.glibc}, which apt does not have here; use a static one")
     lay_out(root, binary)
-    archive = out / f"ottla-{binary.version}-{binary.architecture}.image.tar"
-    write_archive(archive, layer_of(root), binary, level)
-    return archive
+    return root
 
 
 def unpack_debian(root: Path, cache: Path, architecture: str) -> None:
@@ -93,7 +107,8 @@ def lay_out(root: Path, binary: Binary) -> None:
     binary.link_scripts(root / "usr/bin", "ottla")
     for script, paths in SCRIPTS.items():
         for path in paths.split():
-            put(root / path, (PACKAGING / "image" / script).read_bytes(), 0o755)
+            # Reading as text turns the CRLF of a checkout on Windows into LF.
+            put(root / path, (PACKAGING / "image" / script).read_text("utf-8"), 0o755)
     for path in SETTINGS.split():
         put(root / f"{path}.properties", "# Ottla needs no settings here. Environment variables win over this file.\n")
     for path, target in LINKS.items():
@@ -129,14 +144,14 @@ def layer_of(root: Path) -> bytes:
 
 
 def variants(version: str) -> dict[str, dict[str, Any]]:
-    """The settings of each tag. All tags have the same files."""
+    """The settings of each tag. All tags have the same files. The Dockerfile repeats these settings."""
     variables = ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "OTTLA_IMAGE=1"]
     labels = {"title": "Ottla", "description": SUMMARY, "version": version, "licenses": "Apache-2.0"}
     plain = {
         "User": "1000:1000",
         "Env": variables,
         # Tini runs any command, passes signals on, and collects the processes that init scripts leave behind.
-        "Entrypoint": ["tini", "-s", "--"],
+        "Entrypoint": ["tini", "-s", "--", "/usr/libexec/ottla-entrypoint"],
         "Cmd": ["/etc/kafka/docker/run"],
         "WorkingDir": "/opt/kafka",
         "ExposedPorts": {"9092/tcp": {}},
@@ -176,9 +191,11 @@ def write_archive(path: Path, layer: bytes, binary: Binary, level: int) -> None:
         config = blob("config.v1+json", json.dumps(whole).encode())
         kind = "application/vnd.oci.image.manifest.v1+json"
         manifest = {"schemaVersion": 2, "mediaType": kind, "config": config, "layers": [packed]}
-        names = {"io.containerd.image.name": f"docker.io/{NAME}:{tag}", "org.opencontainers.image.ref.name": tag}
-        index.append({**blob("manifest.v1+json", json.dumps(manifest).encode()), "annotations": names})
-        docker.append({"Config": place(config), "RepoTags": [f"{NAME}:{tag}"], "Layers": [place(packed)]})
+        for name in NAMES:
+            names = {"io.containerd.image.name": f"{name}:{tag}", "org.opencontainers.image.ref.name": tag}
+            index.append({**blob("manifest.v1+json", json.dumps(manifest).encode()), "annotations": names})
+        tags = [f"{name.removeprefix('docker.io/')}:{tag}" for name in NAMES]
+        docker.append({"Config": place(config), "RepoTags": tags, "Layers": [place(packed)]})
     files["oci-layout"] = b'{"imageLayoutVersion": "1.0.0"}'
     files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": index}).encode()
     files["manifest.json"] = json.dumps(docker).encode()

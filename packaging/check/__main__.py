@@ -25,6 +25,7 @@ import containers
 import emulated
 import installed
 import installer
+import repository
 from containers import Failed, Host, Skipped, run
 
 # The words for each processor in the names of the files.
@@ -61,7 +62,7 @@ def main() -> int:
             build("deb", "npm", "wheel")
             cases = [installer.install_sh_checks_before_it_installs, installer.dist_removes_only_its_own_files]
             cases += [installer.install_sh_follows_no_redirect_from_https_to_http, *installed.USES, *installed.SOURCES]
-            cases += [installer.the_release_notes_link_to_the_files_of_their_tag]
+            cases += [installer.the_release_notes_link_to_the_files_of_their_tag, *repository.CASES]
             return report({case.__name__: partial(case, scratch) for case in cases}, None)
         reason = containers.obstacle(scratch) if importlib.util.find_spec("yaml") else "PyYAML is not installed"
         if reason:

@@ -1,19 +1,26 @@
 """The image, used as compose files and start scripts use the images of Apache Kafka, Confluent and Bitnami."""
 
+import json
 import re
 import shutil
 import signal
 import subprocess
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, Request, build_opener
 
+import repository
 import yaml
 from compose import READY, Project
-from containers import Container, Host, Skipped, Spec, expect, run, until
+from containers import WAIT_SECONDS, Container, Host, Skipped, Spec, expect, run, until
 from installed import KAFKAJS, PACKAGING
 
 SHAPES = PACKAGING / "compose"
 MEETS = {"KAFKA_ZOOKEEPER_CONNECT": "zookeeper"}
+ANONYMOUS = "OTTLA_HTTP_ANONYMOUS_ENABLE=true"
+BROWSER = {"Accept": "text/html", "User-Agent": "Mozilla/5.0", "Sec-Fetch-Site": "none", "Sec-Fetch-Dest": "document"}
 IMPATIENT = {"KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS": "300"}
 
 
@@ -29,6 +36,104 @@ def refused(container: Container, *texts: str) -> None:
     expect(container.wait(), 1)
     for text in texts:
         container.wait_for(text)
+
+
+def from_host(path: str, headers: dict[str, str], body: object = None) -> tuple[int, str, bool]:
+    """Calls the published port 9404. Returns the status, the text, and whether the response asks for a password."""
+    request = Request(f"http://localhost:9404{path}", None if body is None else json.dumps(body).encode(), headers)
+    try:
+        response = build_opener(ProxyHandler({})).open(request, timeout=WAIT_SECONDS)
+    except HTTPError as error:
+        response = error
+    with response:
+        return response.status, response.read().decode(), "WWW-Authenticate" in response.headers
+
+
+def the_dockerfile_has_the_settings_of_the_archive(host: Host) -> None:
+    stages = repository.dockerfile_stages()
+    version = host.tags["latest"]["Labels"]["org.opencontainers.image.version"]
+    for tag in host.tags:
+        expect((tag, stages[tag.removeprefix(version).lstrip("-") or "latest"]), (tag, host.tags[tag]))
+    expect(list(stages)[-1], "latest")
+
+
+def the_archive_keeps_the_names_of_earlier_releases(host: Host) -> None:
+    expect(host.names, {f"{name}:{tag}" for name in [repository.NAME, repository.FORMER_NAME] for tag in host.tags})
+
+
+def the_compose_file_of_the_clone_gives_broker_console_and_registry(host: Host) -> None:
+    use_one_node(host, repository.REPOSITORY / "compose.yaml")
+
+
+def the_compose_file_of_the_guide_gives_broker_console_and_registry(host: Host) -> None:
+    guide = (repository.REPOSITORY / "docs/guide/containers.md").read_text()
+    file = host.scratch / "compose.yaml"
+    file.write_text(re.findall(r"```yaml\n(.*?)```", guide, re.DOTALL)[0])
+    use_one_node(host, file)
+
+
+def use_one_node(host: Host, file: Path) -> None:
+    project = Project(host, file).up()
+    service = project.services["kafka"]
+    expect([port.split(":")[0] for port in service["ports"]], ["127.0.0.1"] * 2)
+    expect(service["healthcheck"]["test"], ["CMD", "ottla", "health"])
+    on_host(host, "ottla topic create orders; echo one | ottla produce orders")
+    as_json = {"Content-Type": "application/json"}
+    expect(from_host("/subjects/a/versions", as_json, {"schema": '"int"'})[0], 200)
+    project.down()
+    node = project.up().containers["kafka"]
+    expect(on_host(host, "ottla consume orders --num 1"), "one\n")
+    expect(from_host("/subjects", as_json), (200, '["a"]', False))
+    status, page, _ = from_host("/console/topics", BROWSER)
+    expect((status, "orders" in page), (200, True))
+    expect(node.stop(), 0)
+    expect([text for text in [ANONYMOUS, "gets no data"] if text in node.log()], [])
+
+
+def the_log_and_the_page_say_how_to_open_the_console(host: Host) -> None:
+    start(host, ports=[(9404, 9404)]).wait_for(READY).wait_for(ANONYMOUS)
+    status, page, asks = from_host("/console/", BROWSER)
+    expect((status, ANONYMOUS in page, asks), (401, True, False))
+    status, text, asks = from_host("/subjects", {})
+    expect((status, ANONYMOUS in text, asks), (401, True, True))
+
+
+def a_first_word_that_is_no_program_goes_to_ottla(host: Host) -> None:
+    def ended(*command: str, **variables: str) -> tuple[int | None, str]:
+        container = start(host, command=list(command), variables=variables)
+        return container.wait(), container.log()
+
+    start(host, names=["kafka"], command=["--set", "num.partitions=2"]).wait_for(READY).shell("ottla topic create orders")
+    expect(ended("--help"), ended("ottla", "--help"))
+    expect(ended("help", "topic"), ended("ottla", "help", "topic"))
+    code, listed = ended("topic", "list", "-b", "kafka:9092")
+    expect((code, "orders" in listed), (0, True))
+    # Programs get their words, and also the variables whose names a shell does not accept.
+    expect(ended("sh", "-c", 'echo "$1"; exit 7', "sh", "two  words"), (7, "two  words\n"))
+    expect(ended("printenv", "KAFKA_SCRAM-SHA-256.X", **{"KAFKA_SCRAM-SHA-256.X": "kept"}), (0, "kept\n"))
+    expect(ended("/no/such/script.sh")[0], 127)
+
+
+def a_volume_that_gets_no_data_is_named(host: Host) -> None:
+    def warnings(script: str, *paths: str, **variables: str) -> list[tuple[str, str]]:
+        volumes = {path: f"records-{number}" for number, path in enumerate(paths)}
+        node = start(host, volumes=volumes, variables=variables).wait_for(READY)
+        node.shell(script)
+        expect(node.stop(), 0)
+        return re.findall(r"the volume at (\S+) gets no data.* at exactly ([^;]+);", node.log())
+
+    ours, other = "/var/lib/kafka/data", "/tmp/kraft-combined-logs"
+    expect(warnings("true", "/var/lib/kafka"), [("/var/lib/kafka", ours)])
+    expect(warnings("true", "/kafka"), [("/kafka", ours)])
+    expect(warnings("true", ours, KAFKA_LOG_DIRS=other), [(ours, other)])
+    # The same volume works where the warning says.
+    expect(warnings("ottla topic create kept", ours), [])
+    expect(warnings("ottla topic describe kept", ours, "/var/lib/kafka"), [])
+    host.clear()
+    expect(warnings("true"), [])
+    expect(warnings("true", "/bitnami"), [])
+    expect(warnings("true", "/kafka", KAFKA_LOG_DIRS="/kafka/logs"), [])
+    expect(warnings("true", "/kafka", KAFKA_LOG_DIRS="../../kafka/logs"), [])
 
 
 def kafkajs_uses_a_file_for_bitnami(host: Host) -> None:
@@ -218,6 +323,13 @@ def the_pods_of_the_helm_chart_form_a_cluster(host: Host) -> str | None:
 
 
 CASES: list[Callable[[Host], str | None]] = [
+    the_dockerfile_has_the_settings_of_the_archive,
+    the_archive_keeps_the_names_of_earlier_releases,
+    the_compose_file_of_the_clone_gives_broker_console_and_registry,
+    the_compose_file_of_the_guide_gives_broker_console_and_registry,
+    the_log_and_the_page_say_how_to_open_the_console,
+    a_first_word_that_is_no_program_goes_to_ottla,
+    a_volume_that_gets_no_data_is_named,
     kafkajs_uses_a_file_for_bitnami,
     brokers_that_name_only_zookeeper_are_one_cluster,
     brokers_never_become_separate_clusters,

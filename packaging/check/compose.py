@@ -27,9 +27,9 @@ from containers import (
 READY = "Kafka Server started"
 # The tag that takes the place of an image. The first match counts.
 TAGS = {
-    r"ottla/ottla:bitnami|bitnami\w*/(kafka|zookeeper)": "bitnami",
-    r"ottla/ottla:zookeeper|zookeeper": "zookeeper",
-    r"ottla/ottla|kafka|kafka-native|confluent-local|cp-(kafka|enterprise-kafka|server|zookeeper|schema-registry)": "latest",
+    r"ottla:bitnami|bitnami\w*/(kafka|zookeeper)": "bitnami",
+    r"ottla:zookeeper|zookeeper": "zookeeper",
+    r"ottla|kafka|kafka-native|confluent-local|cp-(kafka|enterprise-kafka|server|zookeeper|schema-registry)": "latest",
 }
 
 

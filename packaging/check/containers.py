@@ -112,14 +112,15 @@ class Host:
             one["RepoTags"][0].split(":")[1]: json.loads((loaded / one["Config"]).read_text())["config"]
             for one in images
         }
+        self.names = {name for one in images for name in one["RepoTags"]}
         self.root.mkdir()
         run("tar", "-xpf", loaded / images[0]["Layers"][0], "--numeric-owner", "-C", self.root)
         (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
 
     def volume(self, name: str, like: Path) -> Path:
         """As in Docker, a new volume is a copy of the image's folder, or else belongs to root."""
-        path = self.scratch / "volumes" / name.replace("/", "-")
-        path.parent.mkdir(exist_ok=True)
+        path = self.scratch / "volumes" / name.replace("/", "-") / "_data"
+        path.parent.mkdir(parents=True, exist_ok=True)
         if not path.exists() and like.is_dir():
             run("cp", "-a", f"{like}/.", path)
         path.mkdir(exist_ok=True)
@@ -288,7 +289,8 @@ class Container:
             os.mknod(self.root / "dev" / name, 0o20000, os.makedev(1, minor))
             (self.root / "dev" / name).chmod(0o666)
         (self.root / "dev/fd").symlink_to("/proc/self/fd")
-        mounts: dict[str, str | Path] = {path: self.id + path for path in self.image["Volumes"]}
+        # Docker names an anonymous volume with 64 hexadecimal digits, by which a node recognizes it.
+        mounts: dict[str, str | Path] = {path: secrets.token_hex(32) for path in self.image["Volumes"]}
         for path, source in sorted({**mounts, "/etc/hosts": self.folder / "hosts", **self.spec.volumes}.items()):
             target = (self.root / path.lstrip("/")).resolve()
             if not target.is_relative_to(self.root):

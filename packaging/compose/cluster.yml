@@ -1,6 +1,6 @@
 # A cluster that survives the loss of any node. The host connects to localhost:19092, containers to kafka-1:9092.
 x-node: &node
-  image: ottla/ottla
+  image: localhost/ottla
   read_only: true
   healthcheck:
     test: [CMD, ottla, health]

@@ -1,6 +1,6 @@
 # Three brokers that name only ZooKeeper, in the manner of cp-kafka. The first to start becomes the controller.
 x-broker: &broker
-  image: ottla/ottla
+  image: localhost/ottla
   depends_on:
     zookeeper: { condition: service_healthy }
   environment:
@@ -12,7 +12,7 @@ x-broker: &broker
 
 services:
   zookeeper:
-    image: ottla/ottla
+    image: localhost/ottla
     environment:
       ZOOKEEPER_CLIENT_PORT: 22181
     healthcheck:
@@ -22,7 +22,7 @@ services:
   green: { <<: *broker, volumes: ["green:/var/lib/kafka/data"] }
   blue: { <<: *broker, volumes: ["blue:/var/lib/kafka/data"] }
   setup:
-    image: ottla/ottla
+    image: localhost/ottla
     depends_on: [red, green, blue]
     command: >
       bash -c "cub kafka-ready -b red:9092 3 60 &&

@@ -2,7 +2,7 @@
 # A broker of Ottla has a registry of its own, so new files need no second service: see docs/guide/schemas.md.
 services:
   kafka:
-    image: ottla/ottla
+    image: localhost/ottla
     ports: ["9092:9092"]
     environment:
       KAFKA_NODE_ID: 1
@@ -14,7 +14,7 @@ services:
       KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
       KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka:9093
   schema-registry:
-    image: ottla/ottla
+    image: localhost/ottla
     depends_on: [kafka]
     ports: ["8081:8081"]
     environment:

@@ -1,12 +1,12 @@
 # A file for bitnami/zookeeper and bitnami/kafka. Only the names of the images differ.
 services:
   zookeeper:
-    image: ottla/ottla:bitnami
+    image: localhost/ottla:bitnami
     ports: ["2181:2181"]
     environment:
       - ALLOW_ANONYMOUS_LOGIN=yes
   kafka:
-    image: ottla/ottla:bitnami
+    image: localhost/ottla:bitnami
     depends_on: [zookeeper]
     ports: ["9092:9092"]
     volumes: ["records:/bitnami"]

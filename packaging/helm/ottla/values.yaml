@@ -1,6 +1,9 @@
 image:
-  # The image is in no public registry: push it to yours, and name it here.
+  # Push the image to your registry, and name it here. The default is never pulled, because the project does not own that name on
+  # Docker Hub. It works on machines that have loaded the archive of a release.
   repository: ottla/ottla
+  # The imagePullPolicy of the pods. If it is empty, it is Never for the default repository, and Kubernetes' default for any other.
+  pullPolicy: ""
   # The chart's appVersion by default.
   tag: ""
   pullSecrets: []

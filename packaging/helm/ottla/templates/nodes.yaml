@@ -76,6 +76,12 @@ spec:
       containers:
         - name: ottla
           image: {{ printf "%s:%v" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) | quote }}
+          {{- if .Values.image.pullPolicy }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- else if eq (trimPrefix "docker.io/" .Values.image.repository) "ottla/ottla" }}
+          {{- /* Anybody could publish an image under this name. */}}
+          imagePullPolicy: Never
+          {{- end }}
           args:
             - bash
             - -c
