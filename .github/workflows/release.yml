@@ -35,6 +35,22 @@ jobs:
       - run: .ci/check-tag "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" >notes.md
       - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md dist/*
 
+  image:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions: { contents: read, packages: write }
+    env:
+      GH_TOKEN: ${{ github.token }}
+      REGISTRY: ghcr.io
+    steps:
+      - uses: actions/checkout@v4
+        with: { persist-credentials: false }
+      - uses: actions/download-artifact@v4
+        with: { name: dist, path: dist }
+      - run: buildah login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY" <<<"$GH_TOKEN"
+      - run: packaging/push-image dist "$REGISTRY/$GITHUB_REPOSITORY"
+
   installed:
     needs: publish
     strategy:
