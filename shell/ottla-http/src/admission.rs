@@ -128,6 +128,7 @@ impl AdmissionRules {
     fn needs_login(&self, right: RouteRight, is_unguarded: bool) -> HttpError {
         let or_else = match right {
             RouteRight::Metrics => "ottla.http.metrics.login.enable=false",
+            _ if self.has_users => "ottla.http.anonymous.enable=true",
             _ => &format!("ottla.http.anonymous.enable=true (the variable {ANONYMOUS_VARIABLE})"),
         };
         let how = match self.has_users {
