@@ -103,7 +103,7 @@ def unpack_debian(root: Path, cache: Path, architecture: str) -> None:
 
 def lay_out(root: Path, binary: Binary) -> None:
     put(root / "usr/bin/ottla", binary.content, 0o755)
-    put(root / "usr/share/doc/ottla/LICENSE", (REPOSITORY / "LICENSE").read_bytes())
+    put(root / "usr/share/doc/ottla/LICENSE", (REPOSITORY / "LICENSE").read_text("utf-8"))
     binary.link_scripts(root / "usr/bin", "ottla")
     for script, paths in SCRIPTS.items():
         for path in paths.split():
