@@ -25,7 +25,6 @@ fn no_command_acts_on_the_cluster_at_an_advertised_address() {
         "ottla kafka-topics $S --delete --topic orders".to_owned(),
         "ottla apply cluster.yaml -b $B".to_owned(),
         format!("ottla mirror orders --prefix copy. --from {advertised} --to $B --exit"),
-        format!("ottla mirror orders --prefix copy. --from $B --to {advertised} --exit"),
         "ottla backup create backup -b $B".to_owned(),
         "ottla lake orders --to lake --exit -b $B".to_owned(),
         "ottla queue work orders --exit -b $B -- true".to_owned(),
@@ -38,6 +37,11 @@ fn no_command_acts_on_the_cluster_at_an_advertised_address() {
         }
     }
     assert_eq!(other.check(state, true, ""), before);
+
+    // The first `produce` has created the topic, at the address that it was given.
+    let mirror = format!("ottla mirror orders --prefix copy. --from $B --to {advertised} --exit");
+    named.check(&mirror, false, "advertised.listeners");
+    other.check("echo \"<$(ottla consume copy.orders --exit -b $B)>\"", true, "<>");
 }
 
 #[test]
