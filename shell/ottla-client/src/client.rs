@@ -26,7 +26,7 @@ use crate::security::ClientSecurity;
 mod cluster_check;
 mod connections;
 
-use cluster_check::BootstrapCluster;
+use cluster_check::{AddressOrigin, BootstrapCluster};
 use connections::ConnectionSlots;
 
 /// A client of one cluster. Cheap to clone; clones share connections and metadata.
@@ -43,6 +43,7 @@ struct ClientInner<E: Env> {
     security: ClientSecurity,
     dialer: Option<Dialer<E>>,
     cluster: Mutex<KnownCluster>,
+    origin: Option<AddressOrigin>,
     bootstrap_cluster: Mutex<Option<BootstrapCluster>>,
     connections: Mutex<ConnectionSlots<E>>,
 }
@@ -101,13 +102,13 @@ impl<E: Env> Client<E> {
 
     /// Like [`Client::new`], for brokers that want TLS, a login or both.
     pub fn with_security(env: E, options: ClientOptions, security: ClientSecurity) -> Client<E> {
-        Self::assemble(env, options, security, None)
+        Self::assemble(env, options, security, None, None)
     }
 
     /// Like [`Client::new`], for a client inside a node.
     #[doc(hidden)]
     pub fn with_dialer(env: E, options: ClientOptions, dialer: Dialer<E>) -> Client<E> {
-        Self::assemble(env, options, ClientSecurity::default(), Some(dialer))
+        Self::assemble(env, options, ClientSecurity::default(), Some(dialer), None)
     }
 
     fn assemble(
@@ -115,6 +116,7 @@ impl<E: Env> Client<E> {
         options: ClientOptions,
         security: ClientSecurity,
         dialer: Option<Dialer<E>>,
+        origin: Option<AddressOrigin>,
     ) -> Client<E> {
         Client {
             inner: Arc::new(ClientInner {
@@ -122,6 +124,7 @@ impl<E: Env> Client<E> {
                 options,
                 security,
                 dialer,
+                origin,
                 cluster: Mutex::new(KnownCluster::default()),
                 bootstrap_cluster: Mutex::new(None),
                 connections: Mutex::new(BTreeMap::new()),

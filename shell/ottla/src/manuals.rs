@@ -10,7 +10,7 @@ use ottla_env::os::OsDisk;
 use ottla_tools::exit::Exit;
 use ottla_tools::output;
 
-use crate::cli::{Cli, help};
+use crate::cli::Cli;
 
 #[cfg(feature = "tools")]
 mod live_names;
@@ -47,7 +47,7 @@ pub(crate) fn completion(shell: &str) -> Exit {
 pub(crate) fn man(folder: &Path) -> Exit {
     match OsDisk
         .create_dir_all(folder)
-        .and_then(|()| clap_mangen::generate_to(help::with_examples(Cli::command(), ""), folder))
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), folder))
     {
         Ok(()) => Exit::Done,
         Err(error) => {

@@ -16,7 +16,7 @@ use ottla_protocol::{ErrorCode, Str};
 use super::{Client, ClientInner};
 use crate::connection::Connection;
 use crate::error::{Error, Result};
-use crate::options::host_and_port;
+use crate::options::{ClientOptions, host_and_port};
 
 /// The cluster that has last answered at a bootstrap address.
 pub(super) struct BootstrapCluster {
@@ -26,7 +26,45 @@ pub(super) struct BootstrapCluster {
     confirmed: BTreeSet<String>,
 }
 
+/// The source of a bootstrap address that the user has not named.
+pub(super) struct AddressOrigin {
+    /// The addresses that the user has named.
+    bootstrap: String,
+    cluster_id: Str,
+    node_id: i32,
+}
+
 impl<E: Env> Client<E> {
+    /// Creates a client whose bootstrap address is the one that this client's cluster advertises for a node. Its connections are
+    /// checked like those of this client.
+    #[doc(hidden)]
+    pub fn for_advertised(&self, cluster_id: &Str, node_id: i32, address: String) -> Client<E> {
+        let ClientInner { env, options, security, .. } = &*self.inner;
+        let origin = (!self.is_bootstrap_address(&address)).then(|| AddressOrigin {
+            bootstrap: options.bootstrap.join(","),
+            cluster_id: cluster_id.clone(),
+            node_id,
+        });
+        let options = ClientOptions { bootstrap: vec![address], ..options.clone() };
+        Self::assemble(env.clone(), options, security.clone(), None, origin)
+    }
+
+    /// Opens a connection to a bootstrap address.
+    pub(super) async fn open_bootstrap(&self, address: &str) -> Result<Connection<E>> {
+        let ClientInner { env, options, security, origin, .. } = &*self.inner;
+        let opened = Connection::open_with(env, address, options, security).await;
+        let Some(AddressOrigin { bootstrap, cluster_id, node_id }) = origin else { return opened };
+        let explain = |error| with_origin(error, bootstrap, *node_id, address);
+        let connection = opened.map_err(explain)?;
+        match connection.cluster_id().await.map_err(explain)? {
+            Some(found) if !cluster_id.is_empty() && found != *cluster_id => Err(refusal(
+                address,
+                &other_cluster(bootstrap, cluster_id, *node_id, address, &found),
+            )),
+            _ => Ok(connection),
+        }
+    }
+
     /// Opens a connection to the address that a broker advertises.
     ///
     /// # Errors
@@ -38,12 +76,15 @@ impl<E: Env> Client<E> {
         address: &str,
     ) -> Result<Connection<E>> {
         let ClientInner { env, options, security, .. } = &*self.inner;
-        let opened = Connection::open_with(env, address, options, security);
         if self.is_bootstrap_address(address) {
-            return opened.await;
+            return self.open_bootstrap(address).await;
         }
-        let explain = |error| self.with_origin(error, broker, address);
-        let connection = opened.await.map_err(explain)?;
+        let explain = |error| match self.origin_of_unconfirmed(address) {
+            Some(bootstrap) => with_origin(error, &bootstrap, broker, address),
+            None => error,
+        };
+        let opened = Connection::open_with(env, address, options, security).await;
+        let connection = opened.map_err(explain)?;
         let Some(found) = connection.cluster_id().await.map_err(explain)? else {
             return Ok(connection);
         };
@@ -53,12 +94,11 @@ impl<E: Env> Client<E> {
             let Some(id) = bootstrap.cluster_id().await? else { return Ok(connection) };
             self.set_bootstrap_cluster(bootstrap.address(), &id);
             if !self.confirm(address, &found) {
-                return Err(self.other_cluster(
-                    broker,
-                    address,
-                    (bootstrap.address(), &id),
-                    &found,
-                ));
+                let reason = other_cluster(bootstrap.address(), &id, broker, address, &found);
+                return Err(match self.origin_of_unconfirmed(address) {
+                    Some(_) => refusal(address, &reason),
+                    None => Error::Connect { address: address.to_owned(), reason },
+                });
             }
         }
         Ok(connection)
@@ -107,48 +147,45 @@ impl<E: Env> Client<E> {
         let known = known.as_ref().filter(|known| !known.confirmed.contains(address));
         known.map(|known| known.address.clone())
     }
+}
 
-    /// Says where an address comes from that the user has never typed, and that has never worked.
-    fn with_origin(&self, mut error: Error, broker: i32, address: &str) -> Error {
-        let Some(bootstrap) = self.origin_of_unconfirmed(address) else { return error };
-        let note = format!(
-            "{bootstrap} gave this address for broker {broker}; if that broker runs, {}",
-            advice(&bootstrap, address)
-        );
-        match &mut error {
-            Error::Connect { reason, .. }
-            | Error::Disconnected { reason, .. }
-            | Error::Protocol { reason, .. }
-            | Error::Invalid(reason) => *reason = format!("{reason}. {note}"),
-            Error::Answer { message, .. } => {
-                let own = message.take().map(|text| text + ". ").unwrap_or_default();
-                *message = Some(format!("{own}The refusal comes from {address}. {note}"));
-            }
-            Error::Timeout { .. } | Error::Unsupported { .. } | Error::Closed => {}
+/// Says where an address comes from that the user has never typed, and that has never worked.
+fn with_origin(mut error: Error, bootstrap: &str, node_id: i32, address: &str) -> Error {
+    let advice = advice(bootstrap, address);
+    let note = format!(
+        "{bootstrap} gave the address {address} for its node {node_id}; if that node runs, {advice}"
+    );
+    match &mut error {
+        Error::Connect { reason, .. }
+        | Error::Disconnected { reason, .. }
+        | Error::Protocol { reason, .. } => *reason = format!("{reason}. {note}"),
+        // The advice in these errors is wrong if they come from another cluster.
+        Error::Invalid(reason) => *reason = format!("{note}. If the address is right: {reason}"),
+        Error::Answer { message, .. } => {
+            let own = message.take().map(|text| text + ". ").unwrap_or_default();
+            *message = Some(own + &note);
         }
-        error
+        Error::Timeout { .. } | Error::Unsupported { .. } | Error::Closed => {}
     }
+    error
+}
 
-    fn other_cluster(
-        &self,
-        broker: i32,
-        address: &str,
-        (bootstrap, wanted): (&str, &str),
-        found: &str,
-    ) -> Error {
-        let reason = format!(
-            "{bootstrap} is the cluster {wanted} and gave the address {address} for its broker {broker}, but the cluster {found} \
-             answers there, so nothing was sent to it. To reach broker {broker}, {}",
-            advice(bootstrap, address)
-        );
-        match self.origin_of_unconfirmed(address) {
-            Some(_) => {
-                let code = ErrorCode::InconsistentClusterId.code();
-                Error::answer(code, format!("use {address}"), Some(&reason))
-            }
-            None => Error::Connect { address: address.to_owned(), reason },
-        }
-    }
+fn other_cluster(
+    bootstrap: &str,
+    wanted: &str,
+    node_id: i32,
+    address: &str,
+    found: &str,
+) -> String {
+    format!(
+        "{bootstrap} is the cluster {wanted} and gave the address {address} for its node {node_id}, but the cluster {found} answers \
+         there, so nothing was sent to it. To reach node {node_id}, {}",
+        advice(bootstrap, address)
+    )
+}
+
+fn refusal(address: &str, reason: &str) -> Error {
+    Error::answer(ErrorCode::InconsistentClusterId.code(), format!("use {address}"), Some(reason))
 }
 
 /// Names the setting that corrects an advertised address.

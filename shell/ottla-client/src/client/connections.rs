@@ -128,13 +128,10 @@ impl<E: Env> Client<E> {
         if let Some(connection) = held.as_ref().filter(|connection| !connection.is_failed()) {
             return Ok(connection.clone());
         }
-        let ClientInner { env, options, security, dialer, .. } = &*self.inner;
-        let opened = match (dialer, broker) {
+        let opened = match (&self.inner.dialer, broker) {
             (Some(dial), _) => dial(broker.map(|id| (id, address.to_owned()))).await?,
             (None, Some(id)) => Box::pin(self.open_advertised(id, address)).await?,
-            (None, None) => {
-                Box::pin(Connection::open_with(env, address, options, security)).await?
-            }
+            (None, None) => Box::pin(self.open_bootstrap(address)).await?,
         };
         Ok(held.insert(Arc::new(opened)).clone())
     }

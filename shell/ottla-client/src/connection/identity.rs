@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use ottla_env::Env;
-use ottla_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use ottla_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::Connection;
@@ -28,14 +28,21 @@ impl<E: Env> Connection<E> {
         Ok(self)
     }
 
-    /// The id of the peer's cluster. `None` if the peer is too old to report one, or is a controller.
+    /// The id of the peer's cluster. `None` if the peer is too old to report one, or does not let this user ask.
     pub(crate) async fn cluster_id(&self) -> Result<Option<Str>> {
-        if !self.version_of::<MetadataRequest>().is_ok_and(|version| version >= 2) {
-            return Ok(None);
-        }
-        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-        let response = self.call(&request, Duration::ZERO).await?;
-        Ok(response.cluster_id.filter(|id| !id.is_empty()))
+        let id = if self.version_of::<MetadataRequest>().is_ok() {
+            let request =
+                MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+            self.call(&request, Duration::ZERO).await?.cluster_id
+        } else if self.version_of::<DescribeClusterRequest>().is_ok_and(|version| version >= 1) {
+            // A controller serves no Metadata.
+            let request =
+                DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+            Some(self.call(&request, Duration::ZERO).await?.cluster_id)
+        } else {
+            None
+        };
+        Ok(id.filter(|id| !id.is_empty()))
     }
 
     /// Whether the peer says that it is not this node of this cluster. An older broker cannot say so.
@@ -49,3 +56,6 @@ impl<E: Env> Connection<E> {
         Ok(answer.error_code == ErrorCode::RebootstrapRequired.code())
     }
 }
+
+/// The `endpoint_type` of DescribeCluster that a controller answers.
+const CONTROLLERS: i8 = 2;

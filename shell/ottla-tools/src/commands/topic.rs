@@ -221,7 +221,7 @@ async fn describe(admin: &Admin<OsEnv>, flags: &DescribeTopics) -> CommandResult
     let mut documents = Vec::new();
     for name in &flags.names {
         let topic = admin.describe_topic(&Str::from(name)).await?;
-        let rows = rows(admin, &topic).await;
+        let rows = rows(admin, &topic).await?;
         let entries = admin.describe_configs(&Resource::Topic(topic.name.clone())).await?;
         let shown = |entry: &ConfigEntry| flags.all || entry.source == ConfigSource::Topic;
         let configs: Vec<ConfigEntry> = entries.into_iter().filter(shown).collect();
@@ -243,23 +243,35 @@ async fn describe(admin: &Admin<OsEnv>, flags: &DescribeTopics) -> CommandResult
 
 /// Finds the offsets of all partitions that have a leader. Partitions without one are left out: describing a topic must
 /// not wait for a failed broker.
-async fn rows(admin: &Admin<OsEnv>, topic: &Topic) -> Vec<TopicRow> {
+async fn rows(admin: &Admin<OsEnv>, topic: &Topic) -> CommandResult<Vec<TopicRow>> {
     let led = topic.partitions.iter().filter(|partition| partition.leader >= 0);
     let led: Vec<TopicPartition> =
         led.map(|p| TopicPartition::new(topic.name.clone(), p.index)).collect();
     let mut found = Vec::new();
     for spec in [OffsetSpec::Earliest, OffsetSpec::Latest] {
         let wanted: Vec<_> = led.iter().map(|partition| (partition.clone(), spec)).collect();
-        let offsets = admin.list_offsets(&wanted, Isolation::ReadUncommitted).await;
-        found.push(offsets.unwrap_or_default());
+        match admin.list_offsets(&wanted, Isolation::ReadUncommitted).await {
+            Ok(offsets) => found.push(offsets),
+            Err(error) if error.code() == Some(ErrorCode::InconsistentClusterId) => {
+                return Err(error.into());
+            }
+            Err(error) => {
+                output::eprint_line(&format!(
+                    "warning: the offsets of {} are unknown: {error}",
+                    topic.name
+                ));
+                break;
+            }
+        }
     }
+    found.resize(2, BTreeMap::new());
     let offset = |of: &BTreeMap<TopicPartition, ottla_client::offsets::FoundOffset>, index| {
         of.get(&TopicPartition::new(topic.name.clone(), index)).map(|found| found.offset)
     };
     let partitions = topic.partitions.iter();
-    partitions
+    Ok(partitions
         .map(|p| (p.clone(), offset(&found[0], p.index), offset(&found[1], p.index)))
-        .collect()
+        .collect())
 }
 
 fn described_text(topic: &Topic, rows: &[TopicRow], configs: &[ConfigEntry]) -> String {

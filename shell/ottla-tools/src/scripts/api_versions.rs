@@ -4,7 +4,7 @@ use ottla_client::Target;
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 
-use crate::scripts::call::{OsAdmin, ScriptCall, address, say};
+use crate::scripts::call::{OsAdmin, ScriptCall, address, admin_at, say};
 use crate::scripts::error::ScriptOutcome;
 use crate::scripts::flags::FlagSyntax;
 use crate::scripts::layout::{joined, or};
@@ -26,12 +26,13 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
 }
 
 pub(crate) async fn print(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
-    for node in call.nodes(admin).await?.brokers {
-        let address = address(&node);
+    let cluster = call.nodes(admin).await?;
+    for node in &cluster.brokers {
+        let address = address(node);
         let rack = or(node.rack.as_ref(), "null");
         let title =
             format!("{address} (id: {} rack: {rack} isFenced: {})", node.broker_id, node.is_fenced);
-        match requests::api_versions(&call.admin_of(&address)?, Target::Any).await {
+        match requests::api_versions(&admin_at(admin, &cluster, node), Target::Any).await {
             Ok(answer) => say!(call, "{title} -> (\n\t{}\n)", lines(&answer.api_keys)),
             Err(error) => say!(call, "{title} -> ERROR: {error}"),
         }

@@ -56,7 +56,7 @@ impl ScriptCall {
             let admin = self.admin_of(&self.bootstrap()?)?;
             let found = self.nodes(&admin).await?;
             let active = found.brokers.iter().find(|node| node.broker_id == found.controller_id);
-            return active.map_or(Ok(admin), |node| self.admin_of(&address(node)));
+            return Ok(active.map(|node| admin_at(&admin, &found, node)).unwrap_or(admin));
         }
         let admin = self.try_connect().await?;
         if admin.client().cluster().brokers.is_empty() {
@@ -80,7 +80,7 @@ impl ScriptCall {
         }
     }
 
-    /// An admin that has not connected yet. Until it reads metadata, it sends to these addresses only.
+    /// An admin for addresses that the user has named. It has not connected yet, and sends only there until it reads metadata.
     pub(crate) fn admin_of(&self, addresses: &str) -> ScriptOutcome<OsAdmin> {
         let addresses = addresses.split(',').map(str::trim).filter(|one| !one.is_empty());
         let mut options = self.properties.client(addresses.map(host_and_port).collect())?;
@@ -113,9 +113,11 @@ impl ScriptCall {
 
     /// An admin that sends to one node.
     pub(crate) async fn node(&self, admin: &OsAdmin, id: i32) -> ScriptOutcome<OsAdmin> {
-        let nodes = self.nodes(admin).await?.brokers;
-        let node = nodes.iter().find(|node| node.broker_id == id);
-        self.admin_of(&address(
+        let found = self.nodes(admin).await?;
+        let node = found.brokers.iter().find(|node| node.broker_id == id);
+        Ok(admin_at(
+            admin,
+            &found,
             node.ok_or_else(|| format!("the cluster has no running node {id}"))?,
         ))
     }
@@ -144,6 +146,16 @@ impl ScriptCall {
         }
         self.properties.set_from(&self.flags, &[("broker-list", "bootstrap.servers")])
     }
+}
+
+/// An admin that sends to the advertised address of one node, unless another cluster answers there.
+pub(crate) fn admin_at(
+    admin: &OsAdmin,
+    cluster: &DescribeClusterResponse,
+    node: &DescribeClusterBroker,
+) -> OsAdmin {
+    let address = host_and_port(&address(node));
+    Admin::new(admin.client().for_advertised(&cluster.cluster_id, node.broker_id, address))
 }
 
 pub(crate) fn address(node: &DescribeClusterBroker) -> String {

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stdin, stdout};
 use bytes::Bytes;
 use ottla_client::ProducerRecord;
 use ottla_pattern::SeparatorPattern;
-use ottla_protocol::Str;
+use ottla_protocol::{ErrorCode, Str};
 
 use crate::scripts::call::{ScriptCall, note};
 use crate::scripts::error::{ScriptOutcome, fail};
@@ -96,6 +96,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
         }
         Ok(false)
     };
+    let mut other_cluster = None;
     let sent = sending::send_all(call, &admin, feed, |outcome| {
         if let Err(error) = outcome {
             note(&format!(
@@ -103,9 +104,14 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
                 format.topic,
                 java::exception(&error)
             ));
+            if error.code() == Some(ErrorCode::InconsistentClusterId) {
+                other_cluster = Some(error);
+            }
         }
     });
-    sent.await
+    sent.await?;
+    // Kafka's script succeeds although records are rejected. But these records have not reached the cluster at all.
+    other_cluster.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// How a line is split into a record: headers, then the key, then the value.

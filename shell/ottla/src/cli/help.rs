@@ -21,7 +21,7 @@ pub(crate) fn complete(error: clap::Error, line: &[OsString]) -> clap::Error {
 }
 
 /// Ends the help of a command and of its subcommands with their examples. `path` has the command's words after `ottla`.
-pub(crate) fn with_examples(command: Command, path: &str) -> Command {
+fn with_examples(command: Command, path: &str) -> Command {
     let command = command.mut_subcommands(|subcommand| {
         let path = format!("{path} {}", subcommand.get_name());
         with_examples(subcommand, path.trim_start())

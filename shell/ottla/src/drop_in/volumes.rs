@@ -66,7 +66,9 @@ fn is_anonymous(root: &Path) -> bool {
 }
 
 /// Where compose files mount the volume for Kafka's data, besides [`DATA_DIRS`].
-const OTHER_MOUNT_POINTS: [&str; 10] = [
+const OTHER_MOUNT_POINTS: [&str; 12] = [
+    "/data",
+    "/mnt/data",
     "/var/lib/kafka",
     "/var/lib/kafka-logs",
     "/var/lib/ottla",
