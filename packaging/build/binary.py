@@ -15,8 +15,8 @@ REPOSITORY = PACKAGING.parent
 DEBIAN_NAMES = {"x86_64": "amd64", "aarch64": "arm64"}
 ELF_MACHINES = {b"\x3e\0": "x86_64", b"\xb7\0": "aarch64"}
 SUMMARY = "Event streaming broker that is compatible with Apache Kafka"
-# The memory to allow for each compiler of a release build.
-COMPILER_BYTES = 1800 << 20
+# The memory to allow for each compiler of a release build. The two largest crates need this much.
+COMPILER_BYTES = 2500 << 20
 
 
 class Binary:

@@ -136,6 +136,15 @@ def a_volume_that_gets_no_data_is_named(host: Host) -> None:
     expect(warnings("true", "/kafka", KAFKA_LOG_DIRS="../../kafka/logs"), [])
 
 
+def a_copy_that_is_on_no_volume_is_named(host: Host) -> None:
+    node = start(host, volumes={"/kafka": "copies"}).wait_for(READY)
+    node.shell("echo kept | ottla produce orders")
+    for command in ["backup create", "lake orders --exit --to"]:
+        name = command.split()[0]
+        for folder, is_lost in [(f"/tmp/{name}", True), (f"./new/{name}", True), (f"/kafka/new/{name}", False)]:
+            expect("on no volume" in node.shell(f"cd /tmp; ottla {command} {folder} 2>&1"), is_lost)
+
+
 def kafkajs_uses_a_file_for_bitnami(host: Host) -> None:
     project = Project(host, SHAPES / "with-zookeeper.yml").up()
     run("node", KAFKAJS / "producer.js")
@@ -330,6 +339,7 @@ CASES: list[Callable[[Host], str | None]] = [
     the_log_and_the_page_say_how_to_open_the_console,
     a_first_word_that_is_no_program_goes_to_ottla,
     a_volume_that_gets_no_data_is_named,
+    a_copy_that_is_on_no_volume_is_named,
     kafkajs_uses_a_file_for_bitnami,
     brokers_that_name_only_zookeeper_are_one_cluster,
     brokers_never_become_separate_clusters,

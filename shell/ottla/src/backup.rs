@@ -69,6 +69,7 @@ fn open(env: &OsEnv, url: &str) -> BackupOutcome<BackupVault<OsEnv>> {
 
 async fn create(env: &OsEnv, flags: &CreateBackup) -> BackupOutcome {
     let vault = open(env, &flags.url)?;
+    crate::drop_in::volumes::warn_of_store(&flags.url);
     let keep = flags.retention();
     let options = BackupOptions {
         keep,

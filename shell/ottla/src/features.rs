@@ -75,6 +75,7 @@ pub(crate) fn tier_store(
     let Some(url) = config.ottla.tier_url.as_ref().filter(|_| config.is_broker()) else {
         return Ok(None);
     };
+    crate::drop_in::volumes::warn_of_store(url);
     #[cfg(feature = "backup")]
     let store = ottla_store::open(env, url, &ottla_store::StoreVariables::of_process());
     #[cfg(not(feature = "backup"))]

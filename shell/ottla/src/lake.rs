@@ -76,6 +76,7 @@ async fn copy(env: &OsEnv, flags: &LakeFlags) -> Result<Exit, (Exit, String)> {
     let topics = NameChoice::new(&flags.topics, &flags.exclude).map_err(usage)?;
     let store =
         ottla_store::open_shared(env, &flags.to, &StoreVariables::of_process()).map_err(usage)?;
+    crate::drop_in::volumes::warn_of_store(&flags.to);
     let client = endpoint::connect(env, &flags.cluster).await?;
     let mut options = LakeOptions {
         topics,

@@ -35,6 +35,7 @@ impl NodeBackup {
         }
         let store = ottla_store::open(env, url, &StoreVariables::of_process());
         let store = store.map_err(|fault| format!("ottla.backup.url: {fault}"))?;
+        crate::drop_in::volumes::warn_of_store(url);
         let time = |ms: i64| Duration::from_millis(ms.unsigned_abs());
         Ok(Some(NodeBackup {
             vault: BackupVault::new(env.clone(), store),

@@ -96,7 +96,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
         }
         Ok(false)
     };
-    let mut other_cluster = None;
+    let mut unreachable = None;
     let sent = sending::send_all(call, &admin, feed, |outcome| {
         if let Err(error) = outcome {
             note(&format!(
@@ -104,14 +104,14 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
                 format.topic,
                 java::exception(&error)
             ));
-            if error.code() == Some(ErrorCode::InconsistentClusterId) {
-                other_cluster = Some(error);
+            if error.is_connect() || error.code() == Some(ErrorCode::InconsistentClusterId) {
+                unreachable = Some(error);
             }
         }
     });
     sent.await?;
     // Kafka's script succeeds although records are rejected. But these records have not reached the cluster at all.
-    other_cluster.map_or(Ok(()), |error| Err(error.into()))
+    unreachable.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// How a line is split into a record: headers, then the key, then the value.

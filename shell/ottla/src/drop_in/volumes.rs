@@ -1,5 +1,5 @@
-//! Warns about a volume that is meant for the data and gets none, while the data is lost with the container. It never moves data,
-//! and never changes the choice of the data directory.
+//! Warns about data that would be lost with the container: a volume that is meant for the records gets none, or a backup is written
+//! to no volume. It never moves data, and never changes the choice of a directory.
 
 use std::path::{Path, PathBuf};
 
@@ -28,23 +28,48 @@ pub(crate) fn warning(config: &BrokerConfig) -> Option<String> {
     ))
 }
 
+/// Warns if this process runs in the image, and a store's URL names a folder that is on no lasting volume. Behind `docker exec`, a
+/// path such as `./backups` looks like one of the host.
+pub(crate) fn warn_of_store(url: &str) {
+    let folder = url.strip_prefix("file://").unwrap_or(url);
+    if !container::is_image() || folder.contains("://") {
+        return;
+    }
+    let Ok(folder) = std::path::absolute(folder) else { return };
+    // The store creates the folder with its first object.
+    let existing = folder.ancestors().find_map(|above| above.canonicalize().ok());
+    match os::mounts() {
+        Ok(mounts)
+            if existing.is_some_and(|dir| mount_of(&mounts, &dir).is_some_and(is_lasting)) => {}
+        Ok(_) => tracing::warn!(
+            "{} is a folder inside the container and on no volume, so a new container does not have it, for example after \
+             `docker compose down`. Mount a volume there, or name a bucket",
+            folder.display()
+        ),
+        Err(error) => {
+            tracing::warn!("cannot check that {} is on a volume: {error}", folder.display())
+        }
+    }
+}
+
 /// Returns the mount point of a volume for Kafka's data that has none of `dirs`, and a directory that is on no lasting volume.
 fn unused_volume<'a>(mounts: &'a [Mount], dirs: &'a [PathBuf]) -> Option<(&'a Path, &'a Path)> {
-    let mount_of = |dir: &Path| {
-        let above = mounts.iter().filter(|mount| dir.starts_with(&mount.point));
-        above.max_by_key(|mount| mount.point.components().count())
-    };
-    let lost = dirs.iter().find(|dir| !mount_of(dir).is_some_and(is_lasting))?;
+    let lost = dirs.iter().find(|dir| !mount_of(mounts, dir).is_some_and(is_lasting))?;
     let is_for_data = |mount: &Mount| {
         DATA_DIRS.iter().chain(&OTHER_MOUNT_POINTS).any(|usual| mount.point == Path::new(usual))
     };
     let has_data = |mount: &Mount| {
-        dirs.iter().filter_map(|dir| mount_of(dir)).any(|used| used.point == mount.point)
+        dirs.iter().filter_map(|dir| mount_of(mounts, dir)).any(|used| used.point == mount.point)
     };
     let unused = mounts.iter().find(|mount| {
         is_for_data(mount) && is_lasting(mount) && !mount.is_read_only && !has_data(mount)
     })?;
     Some((&unused.point, lost))
+}
+
+fn mount_of<'a>(mounts: &'a [Mount], dir: &Path) -> Option<&'a Mount> {
+    let above = mounts.iter().filter(|mount| dir.starts_with(&mount.point));
+    above.max_by_key(|mount| mount.point.components().count())
 }
 
 /// Whether the next container gets the files of this mount again.

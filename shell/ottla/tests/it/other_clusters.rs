@@ -87,7 +87,11 @@ fn an_advertised_address_that_refuses_is_named_with_its_origin() {
     let advertised = format!("127.0.0.2:{}", reserved.local_addr().unwrap().port());
     let start = format!("{START} --set advertised.listeners=PLAINTEXT://{advertised}");
     let named = BashSession::new("", &start);
-    for line in ["ottla topic create orders --timeout 1 -b $B", "ottla cluster health -b $B"] {
+    for line in [
+        "ottla topic create orders --timeout 1 -b $B",
+        "ottla cluster health -b $B",
+        "echo lost | ottla kafka-console-producer $S --topic orders --request-timeout-ms 1000 --producer-property delivery.timeout.ms=3000",
+    ] {
         let printed = named.check(line, false, "advertised.listeners");
         for address in [&named.node.address.to_string(), &advertised] {
             assert!(printed.contains(address), "{line}: {printed}");
