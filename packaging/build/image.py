@@ -28,7 +28,7 @@ UNUSED = "*/share/locale */share/man */share/info */share/lintian */share/doc/*/
 # Any user may write here. A new volume takes the permissions of its folder.
 OPEN_FOLDERS = """bitnami bitnami/kafka bitnami/kafka/data bitnami/kafka/config bitnami/zookeeper var/lib/kafka
 var/lib/kafka/data var/log/kafka tmp/kafka-logs tmp/kraft-combined-logs kafka home/appuser opt/kafka etc/kafka/secrets
-mnt/shared/config"""
+mnt/shared/config backups lake tier"""
 # The image's users may change these, as start scripts do.
 OWNED = ("etc/confluent", "etc/kafka", "opt/kafka", "opt/bitnami/kafka")
 # Copies, because a file that is mounted at a link would hide its target.

@@ -137,11 +137,10 @@ def a_volume_that_gets_no_data_is_named(host: Host) -> None:
 
 
 def a_copy_that_is_on_no_volume_is_named(host: Host) -> None:
-    node = start(host, volumes={"/kafka": "copies"}).wait_for(READY)
+    node = start(host, volumes={"/backups": "backups", "/lake": "lake"}).wait_for(READY)
     node.shell("echo kept | ottla produce orders")
-    for command in ["backup create", "lake orders --exit --to"]:
-        name = command.split()[0]
-        for folder, is_lost in [(f"/tmp/{name}", True), (f"./new/{name}", True), (f"/kafka/new/{name}", False)]:
+    for command, mounted in [("backup create", "/backups"), ("lake orders --exit --to", "/lake/new")]:
+        for folder, is_lost in [(f"/tmp{mounted}", True), (f"./new{mounted}", True), (mounted, False)]:
             expect("on no volume" in node.shell(f"cd /tmp; ottla {command} {folder} 2>&1"), is_lost)
 
 

@@ -43,7 +43,7 @@ pub(crate) fn warn_of_store(url: &str) {
             if existing.is_some_and(|dir| mount_of(&mounts, &dir).is_some_and(is_lasting)) => {}
         Ok(_) => tracing::warn!(
             "{} is a folder inside the container and on no volume, so a new container does not have it, for example after \
-             `docker compose down`. Mount a volume there, or name a bucket",
+             `docker compose down`. Use a volume at /backups, /lake or /tier, or a bucket",
             folder.display()
         ),
         Err(error) => {
