@@ -18,6 +18,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("pure", "ottla-queue", 2),
     ("pure", "ottla-balance", 2),
     ("pure", "ottla-view", 2),
+    ("pure", "ottla-cursor", 2),
     ("pure", "ottla-format", 2),
     ("pure", "ottla-repair", 3),
     ("pure", "ottla-tier", 3),

@@ -1,0 +1,472 @@
+//! The state machine of a reader in one partition.
+//!
+//! After an unclean election or a restore, other records may have the offsets that were read. Three checks find that out. Each is
+//! made only if the position has the fact for it:
+//!
+//! | fact | the log has diverged if | notices |
+//! |--|--|--|
+//! | the newest timestamp | it has a newer record below the position | a single node that has lost records, and kept its leader epoch |
+//! | the leader epoch | the leader says so (KIP-320) | every unclean election, and every log that is too short |
+//! | a fingerprint | it has another record at that offset | the first case, also if the new records have older timestamps |
+//!
+//! A replica that was copied after a compaction knows only the epochs of the batches that were left, and a restored log may have its
+//! epochs in any order. So the leader's word alone is no proof: the cursor fetches a batch that it has read in that epoch, and looks at
+//! its epoch now. Otherwise a move of replicas would make a reader repeat records, or stop a healthy table.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::records::{BatchError, BatchHeader, RecordFingerprint};
+
+use crate::batches::{FetchedBatch, FetchedBatches};
+use crate::position::LogPosition;
+
+/// A reader's position in one partition, and how far it has been checked against the leader's log.
+#[derive(Debug)]
+pub struct PartitionCursor {
+    options: CursorOptions,
+    position: LogPosition,
+    state: CursorState,
+    /// The epochs that were read before that of the position, each with its first offset. The oldest is first.
+    earlier_epochs: VecDeque<(i32, i64)>,
+    /// The position's epoch and a leader's, if that leader's log has the position although it does not know the epoch.
+    excused: Option<(i32, i32)>,
+    /// The log start offset that the leader has reported since the last reconnect.
+    log_start_offset: i64,
+    /// Since when the leaders have contradicted the position.
+    doubted_since_ms: Option<i64>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CursorOptions {
+    /// Whether the reader answers [`CursorStep::FindTime`].
+    pub compares_time: bool,
+    /// A divergence is reported once the leader has shown it for this long.
+    pub doubt_ms: i64,
+    /// The same for a leader whose epoch is older than the position's. A leader that has been replaced has a short log too, until
+    /// it is fenced. After a restore, the epochs stay lower.
+    pub old_leader_doubt_ms: i64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum CursorState {
+    ComparingTime,
+    /// No leader has accepted the position since the last reconnect. `unread` is an offset below it with a newer record.
+    CheckingEpoch {
+        unread: Option<i64>,
+    },
+    /// The leader says that the logs differ from `divergence` on. The batch at `probe` must confirm that.
+    Confirming {
+        probe: i64,
+        divergence: i64,
+        is_short: bool,
+    },
+    ComparingRecord(i64, RecordFingerprint),
+    Reading,
+    /// The leader has answered OFFSET_OUT_OF_RANGE.
+    Locating,
+}
+
+/// What the reader must ask the leader next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CursorStep {
+    /// A fetch, for [`PartitionCursor::accept`].
+    Fetch(FetchPoint),
+    /// The first offset with at least this timestamp, for [`PartitionCursor::accept_time`].
+    FindTime(i64),
+    /// The log start offset and the high watermark, for [`PartitionCursor::accept_bounds`].
+    FindBounds,
+}
+
+/// The fields `fetch_offset` and `last_fetched_epoch` of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FetchPoint {
+    pub offset: i64,
+    pub last_epoch: i32,
+}
+
+/// The circumstances of an answer.
+#[derive(Debug, Clone, Copy)]
+pub struct LeaderView {
+    /// The `current_leader_epoch` of the request, or -1. Without it, a follower that merely lags looks like a truncated leader.
+    pub epoch: i32,
+    /// The time, by a clock that never goes back.
+    pub now_ms: i64,
+}
+
+/// The meaning of an answer. The position has not moved.
+#[derive(Debug)]
+pub enum CursorEvent {
+    /// The log continues the position with these batches. There may be none.
+    Batches(FetchedBatches),
+    /// A check has gone on, or the answer was outdated. Take the next step at once.
+    Checking,
+    /// The leader contradicts the position, or itself, but that may pass. Renew the metadata, and back off.
+    Doubt,
+    /// The log no longer has these offsets, which begin at the position.
+    Gap(Range<i64>),
+    Divergence(Divergence),
+    /// The leader has answered with an error other than OFFSET_OUT_OF_RANGE.
+    Rejected(ErrorCode),
+    /// The batch that a check needs is damaged.
+    Damaged(BatchError),
+}
+
+/// The log no longer has records that were read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Divergence {
+    /// The logs differ from this offset on.
+    From(i64),
+    /// The log has another record at this offset. Nothing tells where the difference begins.
+    OtherRecord(i64),
+}
+
+impl PartitionCursor {
+    pub fn new(position: LogPosition, options: CursorOptions) -> PartitionCursor {
+        let mut cursor = PartitionCursor {
+            options,
+            position,
+            state: CursorState::Reading,
+            earlier_epochs: VecDeque::new(),
+            excused: None,
+            log_start_offset: 0,
+            doubted_since_ms: None,
+        };
+        cursor.reconnect();
+        cursor
+    }
+
+    #[inline]
+    pub fn position(&self) -> &LogPosition {
+        &self.position
+    }
+
+    /// Whether the leader's log has passed all checks since the last reconnect.
+    pub fn is_verified(&self) -> bool {
+        self.state == CursorState::Reading
+    }
+
+    /// Whether a leader has contradicted the position, and none has accepted it since.
+    pub fn is_doubted(&self) -> bool {
+        self.doubted_since_ms.is_some() || matches!(self.state, CursorState::Confirming { .. })
+    }
+
+    /// Begins the checks again. Call it whenever the log may have been replaced: after an error, or on a new connection.
+    pub fn reconnect(&mut self) {
+        let LogPosition { offset, newest_ms, gaps_end, .. } = self.position;
+        self.log_start_offset = 0;
+        self.state = if offset < 0 {
+            CursorState::Locating
+        } else if self.options.compares_time
+            && (0..i64::MAX).contains(&newest_ms)
+            && gaps_end < offset
+        {
+            CursorState::ComparingTime
+        } else {
+            CursorState::CheckingEpoch { unread: None }
+        };
+    }
+
+    /// The next request to the leader with this epoch.
+    pub fn next_step(&self, leader_epoch: i32) -> CursorStep {
+        let LogPosition { offset, epoch, newest_ms, .. } = self.position;
+        match self.state {
+            CursorState::ComparingTime => CursorStep::FindTime(newest_ms + 1),
+            CursorState::Locating => CursorStep::FindBounds,
+            CursorState::Confirming { probe: offset, .. }
+            | CursorState::ComparingRecord(offset, _) => CursorStep::Fetch(FetchPoint::at(offset)),
+            CursorState::CheckingEpoch { .. } | CursorState::Reading => {
+                let is_excused = self.excused == Some((epoch, leader_epoch));
+                CursorStep::Fetch(FetchPoint {
+                    offset,
+                    last_epoch: if is_excused { -1 } else { epoch },
+                })
+            }
+        }
+    }
+
+    /// Takes the answer to [`CursorStep::FindTime`]. It is negative if the log has no such record.
+    pub fn accept_time(&mut self, found: i64) {
+        if self.state == CursorState::ComparingTime {
+            let was_read = (self.position.gaps_end..self.position.offset).contains(&found);
+            self.state = CursorState::CheckingEpoch { unread: was_read.then_some(found) };
+        }
+    }
+
+    /// Takes the answer to [`CursorStep::FindBounds`].
+    pub fn accept_bounds(&mut self, log: Range<i64>, leader: LeaderView) -> CursorEvent {
+        if self.state != CursorState::Locating {
+            return CursorEvent::Checking;
+        }
+        let offset = self.position.offset;
+        let was_start_unknown = log.start > self.log_start_offset;
+        self.reconnect();
+        self.log_start_offset = log.start;
+        if offset < log.start {
+            self.doubted_since_ms = None;
+            return CursorEvent::Gap(offset..log.start);
+        }
+        if self.is_ahead_of(leader) {
+            // A leader cannot find the end of an epoch that is later than its own.
+            return self.suspect((leader.epoch, log.end), log.end, leader);
+        }
+        if offset > log.end {
+            return self.diverge(log.end, leader);
+        }
+        // A check may have asked for an offset that retention had removed.
+        if was_start_unknown { CursorEvent::Checking } else { CursorEvent::Doubt }
+    }
+
+    /// Takes the answer to a fetch at `requested`.
+    pub fn accept(
+        &mut self,
+        requested: FetchPoint,
+        answer: &PartitionData,
+        leader: LeaderView,
+    ) -> CursorEvent {
+        if self.next_step(leader.epoch) != CursorStep::Fetch(requested) {
+            return CursorEvent::Checking;
+        }
+        match ErrorCode::from_code_or_unknown(answer.error_code) {
+            ErrorCode::None => {}
+            ErrorCode::OffsetOutOfRange => {
+                self.state = CursorState::Locating;
+                return CursorEvent::Checking;
+            }
+            code => {
+                self.reconnect();
+                return CursorEvent::Rejected(code);
+            }
+        }
+        self.log_start_offset = self.log_start_offset.max(answer.log_start_offset);
+        let claim = &answer.diverging_epoch;
+        let checked = match self.state {
+            CursorState::Confirming { divergence, is_short, .. } => {
+                self.confirm(answer, divergence, is_short, leader)
+            }
+            CursorState::ComparingRecord(offset, fingerprint) => {
+                self.compare_record(answer, offset, fingerprint)
+            }
+            CursorState::CheckingEpoch { unread: Some(unread) } => {
+                let claimed = (claim.end_offset >= 0)
+                    .then(|| self.last_common(claim.epoch, claim.end_offset));
+                Ok(self.diverge(unread.min(claimed.unwrap_or(unread)), leader))
+            }
+            _ if claim.end_offset >= 0 => {
+                Ok(self.suspect((claim.epoch, claim.end_offset), answer.high_watermark, leader))
+            }
+            _ => {
+                if !self.is_verified() {
+                    self.pass_epoch_check();
+                }
+                Ok(if self.is_verified() {
+                    CursorEvent::Batches(FetchedBatches::of(answer))
+                } else {
+                    CursorEvent::Checking
+                })
+            }
+        };
+        checked.unwrap_or_else(CursorEvent::Damaged)
+    }
+
+    /// Ends a check that waits for a batch. Only the reader can know that none will come: the log is compacted and ends at the
+    /// position, and no size limit has emptied the response.
+    pub fn skip_comparison(&mut self, leader_epoch: i32) {
+        match self.state {
+            CursorState::Confirming { is_short: false, .. } => {
+                self.excused = Some((self.position.epoch, leader_epoch))
+            }
+            CursorState::ComparingRecord(..) => {}
+            _ => return,
+        }
+        self.set_verified();
+    }
+
+    /// Moves up to `offset`, which is within this batch or its end.
+    #[inline]
+    pub fn advance(&mut self, batch: &BatchHeader, offset: i64) {
+        let before = (self.position.epoch, self.position.epoch_start);
+        self.position.advance(batch, offset);
+        if before.0 != self.position.epoch {
+            self.remember(before);
+        }
+    }
+
+    /// Takes over a position that the reader has advanced by itself.
+    ///
+    /// # Panics
+    /// If it is below the cursor's.
+    pub fn advance_to(&mut self, position: LogPosition) {
+        assert!(
+            position.offset >= self.position.offset,
+            "only move_to goes back: {position:?} after {self:?}"
+        );
+        let before = std::mem::replace(&mut self.position, position);
+        if before.epoch != position.epoch {
+            self.remember((before.epoch, before.epoch_start));
+        }
+    }
+
+    /// Goes on at the end of a gap, or at a divergence.
+    pub fn move_to(&mut self, offset: i64) {
+        let before = self.position;
+        self.position = before.moved_to(offset);
+        self.remember((before.epoch, before.epoch_start));
+        self.earlier_epochs.retain(|(_, start)| *start < offset && offset <= before.offset);
+        // The next fetch checks the epoch below the divergence, because the logs may differ there too.
+        if let Some((epoch, start)) = self.earlier_epochs.pop_back() {
+            self.position.epoch = epoch;
+            self.position.epoch_start = start;
+        }
+        self.doubted_since_ms = None;
+        self.state = CursorState::CheckingEpoch { unread: None };
+    }
+
+    /// The leader says that the latest epoch which the logs may have in common is `epoch`, and that it ends at `end_offset`.
+    fn suspect(
+        &mut self,
+        (epoch, end_offset): (i32, i64),
+        high_watermark: i64,
+        leader: LeaderView,
+    ) -> CursorEvent {
+        let own = self.position;
+        let divergence = self.last_common(epoch, end_offset);
+        let is_short = end_offset < own.offset;
+        let probe =
+            if epoch < own.epoch { own.epoch_start } else { own.epoch_start.max(end_offset) };
+        let probe = probe.max(self.log_start_offset);
+        // A leader that is still in the position's epoch may have appended other records since, which no epoch tells apart.
+        let has_no_witness = leader.epoch == own.epoch
+            || (0..=probe).contains(&high_watermark)
+            || probe >= own.offset;
+        if is_short && has_no_witness {
+            return self.diverge(divergence, leader);
+        }
+        if probe >= own.offset {
+            return self.excuse(leader);
+        }
+        self.state = CursorState::Confirming { probe, divergence, is_short };
+        CursorEvent::Checking
+    }
+
+    fn confirm(
+        &mut self,
+        answer: &PartitionData,
+        divergence: i64,
+        is_short: bool,
+        leader: LeaderView,
+    ) -> Result<CursorEvent, BatchError> {
+        let has_diverged = match FetchedBatches::of(answer).next().transpose()? {
+            // A size limit, an open transaction or a slow tier may have emptied the response.
+            None if !is_short || answer.high_watermark > self.probe() => {
+                return Ok(CursorEvent::Checking);
+            }
+            None | Some(FetchedBatch::Legacy(_)) => true,
+            Some(FetchedBatch::Batch { header, .. })
+                if header.base_offset >= self.position.offset =>
+            {
+                is_short
+            }
+            Some(FetchedBatch::Batch { header, .. }) => {
+                header.partition_leader_epoch != self.position.epoch
+            }
+        };
+        Ok(if has_diverged { self.diverge(divergence, leader) } else { self.excuse(leader) })
+    }
+
+    fn compare_record(
+        &mut self,
+        answer: &PartitionData,
+        offset: i64,
+        fingerprint: RecordFingerprint,
+    ) -> Result<CursorEvent, BatchError> {
+        let Some(batch) = FetchedBatches::of(answer).next().transpose()? else {
+            return Ok(CursorEvent::Checking);
+        };
+        let mut records = Vec::new();
+        batch.read_into(&mut records)?;
+        if records
+            .iter()
+            .any(|record| record.offset == offset && record.fingerprint() != fingerprint)
+        {
+            self.reconnect();
+            return Ok(CursorEvent::Divergence(Divergence::OtherRecord(offset)));
+        }
+        self.set_verified();
+        Ok(CursorEvent::Batches(FetchedBatches::of(answer)))
+    }
+
+    fn probe(&self) -> i64 {
+        match self.state {
+            CursorState::Confirming { probe, .. } => probe,
+            _ => self.position.offset,
+        }
+    }
+
+    /// The end of the records that both logs have, by their epochs.
+    fn last_common(&self, epoch: i32, end_offset: i64) -> i64 {
+        let own = (self.position.epoch, self.position.epoch_start);
+        let later = self.earlier_epochs.iter().chain([&own]).find(|(own, _)| *own > epoch);
+        end_offset.min(later.map_or(self.position.offset, |(_, start)| *start))
+    }
+
+    fn diverge(&mut self, offset: i64, leader: LeaderView) -> CursorEvent {
+        let offset = offset.max(self.log_start_offset);
+        // Retention has removed all records that may differ.
+        if offset >= self.position.offset {
+            return self.excuse(leader);
+        }
+        let CursorOptions { doubt_ms, old_leader_doubt_ms, .. } = self.options;
+        let doubt_ms = if self.is_ahead_of(leader) { old_leader_doubt_ms } else { doubt_ms };
+        let since_ms = *self.doubted_since_ms.get_or_insert(leader.now_ms);
+        self.reconnect();
+        match leader.now_ms - since_ms < doubt_ms {
+            true => CursorEvent::Doubt,
+            false => CursorEvent::Divergence(Divergence::From(offset)),
+        }
+    }
+
+    /// Stops sending the position's epoch to this leader.
+    fn excuse(&mut self, leader: LeaderView) -> CursorEvent {
+        self.excused = Some((self.position.epoch, leader.epoch));
+        self.pass_epoch_check();
+        CursorEvent::Checking
+    }
+
+    fn pass_epoch_check(&mut self) {
+        match self.position.last_record {
+            Some((offset, fingerprint)) if offset >= self.log_start_offset => {
+                self.state = CursorState::ComparingRecord(offset, fingerprint);
+            }
+            _ => self.set_verified(),
+        }
+    }
+
+    fn set_verified(&mut self) {
+        self.state = CursorState::Reading;
+        self.doubted_since_ms = None;
+    }
+
+    fn is_ahead_of(&self, leader: LeaderView) -> bool {
+        (0..self.position.epoch).contains(&leader.epoch)
+    }
+
+    fn remember(&mut self, (epoch, start): (i32, i64)) {
+        if self.earlier_epochs.len() == EARLIER_EPOCHS_MAX {
+            self.earlier_epochs.pop_front();
+        }
+        self.earlier_epochs.push_back((epoch, start));
+    }
+}
+
+impl FetchPoint {
+    /// A fetch without the check of the leader epoch.
+    pub const fn at(offset: i64) -> FetchPoint {
+        FetchPoint { offset, last_epoch: -1 }
+    }
+}
+
+/// A leader would have to miss more elections than this for a divergence to be found too late.
+const EARLIER_EPOCHS_MAX: usize = 32;
