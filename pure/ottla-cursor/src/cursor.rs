@@ -57,11 +57,11 @@ enum CursorState {
     CheckingEpoch {
         unread: Option<i64>,
     },
-    /// The leader says that the logs differ from `divergence` on. The batch at `probe` must confirm that.
+    /// The leader with this epoch says that the logs differ from `divergence` on. The batch at `probe` must confirm that.
     Confirming {
         probe: i64,
         divergence: i64,
-        is_short: bool,
+        leader_epoch: i32,
     },
     ComparingRecord(i64, RecordFingerprint),
     Reading,
@@ -172,7 +172,7 @@ impl PartitionCursor {
     /// The next request to the leader with this epoch.
     pub fn next_step(&self, leader_epoch: i32) -> CursorStep {
         let LogPosition { offset, epoch, newest_ms, .. } = self.position;
-        match self.state {
+        match self.state_for(leader_epoch) {
             CursorState::ComparingTime => CursorStep::FindTime(newest_ms + 1),
             CursorState::Locating => CursorStep::FindBounds,
             CursorState::Confirming { probe: offset, .. }
@@ -229,6 +229,7 @@ impl PartitionCursor {
         if self.next_step(leader.epoch) != CursorStep::Fetch(requested) {
             return CursorEvent::Checking;
         }
+        self.state = self.state_for(leader.epoch);
         match ErrorCode::from_code_or_unknown(answer.error_code) {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => {
@@ -243,8 +244,8 @@ impl PartitionCursor {
         self.log_start_offset = self.log_start_offset.max(answer.log_start_offset);
         let claim = &answer.diverging_epoch;
         let checked = match self.state {
-            CursorState::Confirming { divergence, is_short, .. } => {
-                self.confirm(answer, divergence, is_short, leader)
+            CursorState::Confirming { probe, divergence, .. } => {
+                self.confirm(answer, probe, divergence, leader)
             }
             CursorState::ComparingRecord(offset, fingerprint) => {
                 self.compare_record(answer, offset, fingerprint)
@@ -273,15 +274,14 @@ impl PartitionCursor {
 
     /// Ends a check that waits for a batch. Only the reader can know that none will come: the log is compacted and ends at the
     /// position, and no size limit has emptied the response.
-    pub fn skip_comparison(&mut self, leader_epoch: i32) {
-        match self.state {
-            CursorState::Confirming { is_short: false, .. } => {
-                self.excused = Some((self.position.epoch, leader_epoch))
+    pub fn skip_comparison(&mut self, leader: LeaderView) {
+        match self.state_for(leader.epoch) {
+            CursorState::Confirming { probe, divergence, .. } => {
+                drop(self.probe_lower(probe, divergence, leader))
             }
-            CursorState::ComparingRecord(..) => {}
-            _ => return,
+            CursorState::ComparingRecord(..) => self.set_verified(),
+            _ => {}
         }
-        self.set_verified();
     }
 
     /// Moves up to `offset`, which is within this batch or its end.
@@ -324,6 +324,16 @@ impl PartitionCursor {
         self.state = CursorState::CheckingEpoch { unread: None };
     }
 
+    /// What one leader has claimed cannot be confirmed by the log of another.
+    fn state_for(&self, epoch: i32) -> CursorState {
+        match self.state {
+            CursorState::Confirming { leader_epoch, .. } if leader_epoch != epoch => {
+                CursorState::CheckingEpoch { unread: None }
+            }
+            state => state,
+        }
+    }
+
     /// The leader says that the latest epoch which the logs may have in common is `epoch`, and that it ends at `end_offset`.
     fn suspect(
         &mut self,
@@ -347,33 +357,43 @@ impl PartitionCursor {
         if probe >= own.offset {
             return self.excuse(leader);
         }
-        self.state = CursorState::Confirming { probe, divergence, is_short };
+        self.state = CursorState::Confirming { probe, divergence, leader_epoch: leader.epoch };
         CursorEvent::Checking
     }
 
     fn confirm(
         &mut self,
         answer: &PartitionData,
+        probe: i64,
         divergence: i64,
-        is_short: bool,
         leader: LeaderView,
     ) -> Result<CursorEvent, BatchError> {
-        let has_diverged = match FetchedBatches::of(answer).next().transpose()? {
+        Ok(match FetchedBatches::of(answer).next().transpose()? {
             // A size limit, an open transaction or a slow tier may have emptied the response.
-            None if !is_short || answer.high_watermark > self.probe() => {
-                return Ok(CursorEvent::Checking);
-            }
-            None | Some(FetchedBatch::Legacy(_)) => true,
+            None if answer.high_watermark > probe => CursorEvent::Checking,
             Some(FetchedBatch::Batch { header, .. })
                 if header.base_offset >= self.position.offset =>
             {
-                is_short
+                self.probe_lower(probe, divergence, leader)
             }
-            Some(FetchedBatch::Batch { header, .. }) => {
-                header.partition_leader_epoch != self.position.epoch
+            Some(FetchedBatch::Batch { header, .. })
+                if header.partition_leader_epoch == self.position.epoch =>
+            {
+                self.excuse(leader)
             }
-        };
-        Ok(if has_diverged { self.diverge(divergence, leader) } else { self.excuse(leader) })
+            _ => self.diverge(divergence, leader),
+        })
+    }
+
+    /// Compaction has removed all batches from the probe to the position. One between the divergence and the probe would still be proof.
+    fn probe_lower(&mut self, probe: i64, divergence: i64, leader: LeaderView) -> CursorEvent {
+        let lowest = divergence.max(self.log_start_offset);
+        if probe <= lowest {
+            return self.excuse(leader);
+        }
+        self.state =
+            CursorState::Confirming { probe: lowest, divergence, leader_epoch: leader.epoch };
+        CursorEvent::Checking
     }
 
     fn compare_record(
@@ -396,13 +416,6 @@ impl PartitionCursor {
         }
         self.set_verified();
         Ok(CursorEvent::Batches(FetchedBatches::of(answer)))
-    }
-
-    fn probe(&self) -> i64 {
-        match self.state {
-            CursorState::Confirming { probe, .. } => probe,
-            _ => self.position.offset,
-        }
     }
 
     /// The end of the records that both logs have, by their epochs.

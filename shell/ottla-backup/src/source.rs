@@ -9,18 +9,17 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use ottla_client::backup_call::BackupCall;
 use ottla_client::cluster::{Cluster, Topic};
-use ottla_client::copying::walk::fetch_unthrottled;
-use ottla_client::{Client, Error, Lane, Result, Target};
+use ottla_client::cursor::FetchPoint;
+use ottla_client::fetching::{FetchPlan, PartitionFetch};
+use ottla_client::{Client, Error, Isolation, Lane, Result, Target, TopicPartition};
 use ottla_env::Env;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use ottla_protocol::messages::{
-    DescribeClusterRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
-    OffsetForLeaderEpochRequest,
+    DescribeClusterRequest, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
@@ -203,38 +202,24 @@ pub(crate) async fn fetch<E: Env>(
 ) -> Result<Vec<(SourcePlace, Result<PartitionData>)>> {
     let Some((first, _)) = from.first() else { return Ok(Vec::new()) };
     let max_bytes = i32::try_from(max_bytes).unwrap_or(i32::MAX);
-    let mut request =
-        FetchRequest { max_wait_ms: 0, min_bytes: 0, max_bytes, ..Default::default() };
-    for of_topic in from.chunk_by(|a, b| a.0.topic_id == b.0.topic_id) {
-        let partitions = of_topic.iter().map(|(place, offset)| FetchPartition {
-            partition: place.index as i32,
-            current_leader_epoch: place.leader_epoch,
-            fetch_offset: *offset,
-            partition_max_bytes: max_bytes,
-            ..Default::default()
-        });
-        let topic = of_topic[0].0.topic.clone();
-        let topic_id = of_topic[0].0.topic_id;
-        let partitions = partitions.collect();
-        request.topics.push(FetchTopic { topic, topic_id, partitions, ..Default::default() });
-    }
-    let to = (Target::Broker(first.leader), FETCH_LANE);
-    let response = fetch_unthrottled(client, to, true, &request).await?;
-    Error::check(response.error_code, || "fetch".to_owned(), None)?;
-    let mut answers = BTreeMap::new();
-    for topic in response.responses {
-        // A fetch response identifies a topic either by name or by id, depending on its version.
-        let key = |index: i32| (topic.topic.clone(), topic.topic_id, index);
-        answers.extend(topic.partitions.into_iter().map(|one| (key(one.partition_index), one)));
-    }
-    let answer = |(place, _): (SourcePlace, i64)| {
-        let index = place.index as i32;
-        let found = answers.remove(&(Str::default(), place.topic_id, index));
-        let found = found.or_else(|| answers.remove(&(place.topic.clone(), Uuid::ZERO, index)));
+    let partitions = from.iter().map(|(place, offset)| PartitionFetch {
+        partition: TopicPartition::new(place.topic.clone(), place.index as i32),
+        topic_id: place.topic_id,
+        leader_epoch: place.leader_epoch,
+        point: FetchPoint::at(*offset),
+        max_bytes,
+    });
+    let plan = FetchPlan {
+        isolation: Isolation::ReadUncommitted,
+        ..FetchPlan::new(partitions.collect(), max_bytes)
+    };
+    let answers =
+        client.fetch_unthrottled((Target::Broker(first.leader), FETCH_LANE), &plan).await?;
+    let answer = |((place, _), found): ((SourcePlace, i64), Option<PartitionData>)| {
         let checked = place.check(found.as_ref().map(|one| one.error_code));
         (place, checked.map(|()| found.unwrap_or_default()))
     };
-    Ok(from.into_iter().map(answer).collect())
+    Ok(from.into_iter().zip(answers).map(answer).collect())
 }
 
 /// Sends a backup call to one broker. Returns `None` if the broker does not support it, as is true of Apache Kafka and of Ottla

@@ -22,6 +22,7 @@ use crate::error::{Error, Result};
 use crate::login::Login;
 use crate::options::ClientOptions;
 use crate::security::ClientSecurity;
+use crate::topic_partition::TopicPartition;
 
 mod cluster_check;
 mod connections;
@@ -324,6 +325,13 @@ impl<E: Env> Client<E> {
     /// Makes the next [`Client::topics`] request this topic again, because its leader has changed.
     pub fn forget(&self, topic: &Str) {
         self.inner.cluster.lock().refreshed.remove(topic);
+    }
+
+    /// Lets the next metadata replace a partition's leader, even with a lower leader epoch.
+    pub(crate) fn forget_epoch(&self, partition: &TopicPartition) {
+        let mut known = self.inner.cluster.lock();
+        known.refreshed.remove(&partition.topic);
+        Arc::make_mut(&mut known.cluster).forget_epoch(&partition.topic, partition.partition);
     }
 
     /// Finds the coordinator of a group or a transactional id.

@@ -113,6 +113,16 @@ impl Cluster {
         }
     }
 
+    /// Removes a partition's leader until the next update.
+    pub(crate) fn forget_epoch(&mut self, topic: &str, partition: i32) {
+        if let Some(topic) = self.topics.get_mut(topic)
+            && let Some(at) = topic.place_of(partition)
+        {
+            topic.partitions[at].leader = -1;
+            topic.partitions[at].leader_epoch = -1;
+        }
+    }
+
     /// Finds an existing topic.
     pub fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.get(name).filter(|topic| topic.error_code == 0)

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_cursor::LogPosition;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 use ottla_protocol::records::{RecordFingerprint, TimestampType};
@@ -23,12 +24,12 @@ use crate::offsets::{
 use crate::topic_partition::TopicPartition;
 
 pub(crate) mod decode;
-mod fetch;
 mod heartbeat;
 mod membership;
 mod coordinated;
 mod assigned_partition;
 mod group_protocol;
+mod fetch;
 mod reading;
 
 pub use group_protocol::GroupProtocol;
@@ -45,6 +46,9 @@ pub struct ConsumerOptions {
     /// Makes this a static member: it keeps its partitions during a short absence.
     pub group_instance_id: Option<Str>,
     /// Where to begin if there is no committed offset, or if its record was deleted. With `None` that is an error.
+    ///
+    /// If an unclean election or a restore has removed records that were read, the consumer logs a warning, and goes on at the
+    /// first offset that differs (KIP-320). With `None` it fails with OFFSET_OUT_OF_RANGE instead.
     pub reset: Option<OffsetSpec>,
     /// Whether records of open and aborted transactions are returned (`isolation.level`).
     pub isolation: Isolation,
@@ -234,7 +238,7 @@ impl<E: Env> Consumer<E> {
 
     /// The next offset to read; `None` while it is unknown.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.assigned.get(partition)?.position
+        self.assigned.get(partition)?.offset()
     }
 
     /// The end of a partition as of the last fetch: the last stable offset with `read_committed`, otherwise the high
@@ -266,7 +270,7 @@ impl<E: Env> Consumer<E> {
     /// # Errors
     /// If the partition is not assigned.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) -> Result<()> {
-        self.state_of(partition)?.seek(offset);
+        self.state_of(partition)?.seek(LogPosition::at(offset));
         Ok(())
     }
 
@@ -420,12 +424,9 @@ impl<E: Env> Consumer<E> {
     /// Positions that have changed since they were last committed.
     fn uncommitted(&self) -> BTreeMap<TopicPartition, Committed> {
         let moved = self.assigned.iter().filter_map(|(partition, state)| {
-            let offset = state.position.filter(|offset| state.committed != Some(*offset))?;
-            let metadata = Str::default();
-            Some((
-                partition.clone(),
-                Committed { offset, leader_epoch: state.leader_epoch, metadata },
-            ))
+            let LogPosition { offset, epoch, .. } = *state.cursor.as_ref()?.position();
+            let committed = Committed { offset, leader_epoch: epoch, metadata: Str::default() };
+            (state.committed != Some(offset)).then(|| (partition.clone(), committed))
         });
         moved.collect()
     }

@@ -3,7 +3,6 @@
 //!
 //! Modules are listed lowest first: each uses only those above it.
 
-pub mod committed;
 pub mod walk;
 pub mod description;
 pub mod schemas;

@@ -95,6 +95,8 @@ pub mod client;
 mod slow_link;
 pub mod partitioner;
 pub mod offsets;
+#[doc(hidden)]
+pub mod fetching;
 pub mod producer;
 pub mod assignor;
 pub mod consumer;
@@ -115,6 +117,8 @@ pub use login::{Login, LoginMechanism};
 pub use node_build::NodeBuild;
 pub use offsets::{ConsumedOffsets, Isolation, OffsetSpec};
 pub use options::ClientOptions;
+#[doc(hidden)]
+pub use ottla_cursor as cursor;
 pub use producer::{
     Acks, CommitError, Delivered, Delivery, OpenTransaction, Producer, ProducerOptions,
     ProducerRecord, TransactionOptions, TransactionWriter,

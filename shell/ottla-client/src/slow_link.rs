@@ -12,8 +12,7 @@ use crate::error::Result;
 impl<E: Env> Client<E> {
     /// Like [`Client::call`], but the time limit counts from the last bytes that arrived. `request` gets the version.
     /// With `by_id` that may be one that identifies topics by id.
-    #[doc(hidden)]
-    pub async fn call_on_slow_link<R: Request<Response: Send> + Sync>(
+    pub(crate) async fn call_on_slow_link<R: Request<Response: Send> + Sync>(
         &self,
         (target, lane): (Target, Lane),
         by_id: bool,

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client::{Client, Lane, Target};
+use ottla_client::cursor::FetchPoint;
+use ottla_client::fetching::{FetchPlan, PartitionFetch};
+use ottla_client::{Client, Isolation, Lane, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_http::call::HttpCall;
@@ -15,10 +17,9 @@ use ottla_http::memory::HttpMemory;
 use ottla_http::work::WorkOwner;
 use ottla_metadata::image::TopicImage;
 use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{DescribeLogDirsRequest, FetchRequest, ListOffsetsRequest};
+use ottla_protocol::messages::{DescribeLogDirsRequest, ListOffsetsRequest};
 use ottla_protocol::{ErrorCode, Request};
 
 /// The special timestamps of ListOffsets.
@@ -188,30 +189,23 @@ impl TopicLeaders {
         order: &FetchLimits,
     ) -> HttpResult<Option<Vec<PartitionData>>> {
         let limit = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
-        let partitions =
-            order.wanted.iter().map(|&(partition, fetch_offset, bytes)| FetchPartition {
-                partition,
-                fetch_offset,
-                partition_max_bytes: limit(bytes),
-                ..Default::default()
-            });
-        let topic = FetchTopic {
-            topic: self.topic.name.clone(),
+        let partitions = order.wanted.iter().map(|&(partition, offset, bytes)| PartitionFetch {
+            partition: TopicPartition::new(self.topic.name.clone(), partition),
             topic_id: self.topic.id,
-            partitions: partitions.collect(),
-            ..Default::default()
+            leader_epoch: -1,
+            point: FetchPoint::at(offset),
+            max_bytes: limit(bytes),
+        });
+        let plan = FetchPlan {
+            max_wait: order.wait,
+            isolation: if self.reads_uncommitted {
+                Isolation::ReadUncommitted
+            } else {
+                Isolation::ReadCommitted
+            },
+            ..FetchPlan::new(partitions.collect(), limit(order.bytes_max))
         };
-        let request = FetchRequest {
-            replica_id: -1,
-            max_wait_ms: i32::try_from(order.wait.as_millis()).unwrap_or(i32::MAX),
-            min_bytes: 1,
-            max_bytes: limit(order.bytes_max),
-            isolation_level: (!self.reads_uncommitted).into(),
-            session_epoch: -1,
-            topics: vec![topic],
-            ..Default::default()
-        };
-        let answer = self.call(order.leader, &request, FETCH_MAX).await;
+        let answer = self.call(order.leader, &plan.request(), FETCH_MAX).await;
         let Some(answer) = answer.filter(|answer| answer.error_code == 0) else { return Ok(None) };
         let mut partitions: Vec<_> =
             answer.responses.into_iter().flat_map(|topic| topic.partitions).collect();

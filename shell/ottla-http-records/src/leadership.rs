@@ -50,28 +50,15 @@ impl TopicLeaders {
     }
 
     /// After a change of leaders, makes the consumer fetch again without waiting for the answers of the former ones.
-    ///
-    /// # Errors
-    /// Those of [`Consumer::seek`].
     pub fn redirect(
         &mut self,
         node: &StartedNode,
         client: &Client<OsEnv>,
         consumer: &mut Consumer<OsEnv>,
-    ) -> ottla_client::Result<()> {
-        if !self.update(node) {
-            return Ok(());
+    ) {
+        if self.update(node) {
+            client.forget(&self.topic);
+            consumer.fetch_again();
         }
-        client.forget(&self.topic);
-        let positions = Vec::from_iter(
-            consumer
-                .assignment()
-                .map(|partition| (partition.clone(), consumer.position(partition))),
-        );
-        consumer.assign([]);
-        consumer.assign(positions.iter().map(|(partition, _)| partition.clone()));
-        positions.iter().try_for_each(|(partition, position)| {
-            position.map_or(Ok(()), |offset| consumer.seek(partition, offset))
-        })
     }
 }

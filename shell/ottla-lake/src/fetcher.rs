@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client::copying::walk::{ConnectionIdentity, fetch_unthrottled_by_version};
-use ottla_client::{Client, Error, Lane, Result, Target};
+use ottla_client::copying::walk::ConnectionIdentity;
+use ottla_client::cursor::FetchPoint;
+use ottla_client::fetching::{FetchAnswers, FetchPlan, PartitionFetch};
+use ottla_client::{Client, Error, Lane, Result, Target, TopicPartition};
 use ottla_env::Env;
-use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
@@ -31,40 +31,39 @@ pub(crate) enum FetchKind {
     Read,
 }
 
-pub(crate) struct WantedPartition {
-    pub(crate) index: usize,
-    pub(crate) offset: i64,
-    pub(crate) last_epoch: i32,
-}
-
 /// A log can lose records only with a new leader epoch or a restart, and each of these changes this value.
 pub(crate) type LeaderSession = (ConnectionIdentity, i32);
 
 impl<E: Env> TopicFetcher<'_, E> {
     pub(crate) async fn fetch(
         &self,
-        wanted: Vec<WantedPartition>,
+        wanted: Vec<(usize, FetchPoint)>,
         kind: FetchKind,
-    ) -> Vec<(usize, Result<(PartitionData, LeaderSession)>)> {
+    ) -> Vec<(usize, FetchPoint, Result<(PartitionData, LeaderSession)>)> {
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
         wanted
             .into_iter()
-            .for_each(|one| by_leader.entry(self.leaders[one.index].0).or_default().push(one));
+            .for_each(|one| by_leader.entry(self.leaders[one.0].0).or_default().push(one));
         let max_bytes =
             if kind == FetchKind::Poll { 1 } else { FETCH_BYTES / by_leader.len().max(1) as i32 };
         let fetches = by_leader.into_iter().map(async |(leader, wanted)| {
+            let plan = self.plan(&wanted, kind, max_bytes);
             let mut answers = tokio::select! {
                 biased;
-                error = self.until_fenced(leader, wanted[0].index) => Err(error),
-                answers = self.ask(leader, |version| self.request(&wanted, kind, max_bytes, version)) => answers,
+                error = self.until_fenced(leader, wanted[0].0) => Err(error),
+                answers = self.ask(leader, &plan) => answers,
             };
-            Vec::from_iter(wanted.iter().map(|&WantedPartition { index, .. }| {
-                let outcome = answers.as_mut().map_err(|error| error.clone()).and_then(|(all, connection)| match all.remove(&index) {
-                    None => Err(self.failure(index, ErrorCode::LeaderNotAvailable.code())),
-                    Some(answer) if answer.error_code != 0 => Err(self.failure(index, answer.error_code)),
-                    Some(answer) => Ok((answer, (connection.clone(), self.leaders[index].1))),
-                });
-                (index, outcome)
+            Vec::from_iter(wanted.iter().enumerate().map(|(at, &(index, point))| {
+                let outcome = answers.as_mut().map_err(|error| error.clone()).and_then(
+                    |(all, connection)| {
+                        let missing = || self.failure(index, ErrorCode::LeaderNotAvailable.code());
+                        Ok((
+                            all[at].take().ok_or_else(missing)?,
+                            (connection.clone(), self.leaders[index].1),
+                        ))
+                    },
+                );
+                (index, point, outcome)
             }))
         });
         join_all(fetches).await.into_iter().flatten().collect()
@@ -73,17 +72,13 @@ impl<E: Env> TopicFetcher<'_, E> {
     async fn ask(
         &self,
         leader: i32,
-        request: impl Fn(i16) -> FetchRequest,
-    ) -> Result<(BTreeMap<usize, PartitionData>, ConnectionIdentity)> {
+        plan: &FetchPlan,
+    ) -> Result<(FetchAnswers, ConnectionIdentity)> {
         let turn = Rc::clone(self.turns.borrow_mut().entry(leader).or_default());
         let _guard = turn.lock().await;
         let target = Target::Broker(leader);
         let connection = ConnectionIdentity::of(self.client, target, FETCH_LANE).await?;
-        let response =
-            fetch_unthrottled_by_version(self.client, (target, FETCH_LANE), true, request).await?;
-        Error::check(response.error_code, || format!("read {}", self.name), None)?;
-        let answers = response.responses.into_iter().flat_map(|topic| topic.partitions);
-        Ok((answers.map(|one| (one.partition_index as usize, one)).collect(), connection))
+        Ok((self.client.fetch_unthrottled((target, FETCH_LANE), plan).await?, connection))
     }
 
     /// The cluster fences a broker that hangs long before a fetch from it would time out.
@@ -98,38 +93,16 @@ impl<E: Env> TopicFetcher<'_, E> {
         Error::answer(code, format!("read {}-{index}", self.name), None)
     }
 
-    fn request(
-        &self,
-        wanted: &[WantedPartition],
-        kind: FetchKind,
-        max_bytes: i32,
-        version: i16,
-    ) -> FetchRequest {
-        let partitions = wanted.iter().map(|one| FetchPartition {
-            partition: one.index as i32,
-            current_leader_epoch: self.leaders[one.index].1,
-            fetch_offset: one.offset,
-            last_fetched_epoch: if version >= LAST_FETCHED_EPOCH_VERSION {
-                one.last_epoch
-            } else {
-                -1
-            },
-            partition_max_bytes: max_bytes.min(PARTITION_BYTES),
-            ..Default::default()
+    fn plan(&self, wanted: &[(usize, FetchPoint)], kind: FetchKind, max_bytes: i32) -> FetchPlan {
+        let partitions = wanted.iter().map(|&(index, point)| PartitionFetch {
+            partition: TopicPartition::new(self.name.clone(), index as i32),
+            topic_id: self.id,
+            leader_epoch: self.leaders[index].1,
+            point,
+            max_bytes: max_bytes.min(PARTITION_BYTES),
         });
-        FetchRequest {
-            max_wait_ms: if kind == FetchKind::Poll { 0 } else { FETCH_WAIT.as_millis() as i32 },
-            min_bytes: 1,
-            max_bytes,
-            isolation_level: READ_COMMITTED,
-            topics: vec![FetchTopic {
-                topic: self.name.clone(),
-                topic_id: self.id,
-                partitions: partitions.collect(),
-                ..Default::default()
-            }],
-            ..Default::default()
-        }
+        let max_wait = if kind == FetchKind::Poll { Duration::ZERO } else { FETCH_WAIT };
+        FetchPlan { max_wait, ..FetchPlan::new(partitions.collect(), max_bytes) }
     }
 }
 
@@ -137,5 +110,3 @@ const FETCH_LANE: Lane = Lane(2);
 pub(crate) const FETCH_WAIT: Duration = Duration::from_secs(1);
 const FETCH_BYTES: i32 = 4 << 20;
 pub(crate) const PARTITION_BYTES: i32 = 1 << 20;
-const LAST_FETCHED_EPOCH_VERSION: i16 = 12;
-const READ_COMMITTED: i8 = 1;

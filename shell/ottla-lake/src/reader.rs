@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_client::copying::description::{POLICY, TOPICS, describe};
 use ottla_client::copying::walk::offsets;
+use ottla_client::cursor::{CursorEvent, CursorStep, Divergence, FetchPoint};
 use ottla_client::{Error, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::{Env, MonoTime};
 use ottla_iceberg::pending::PendingRecords;
@@ -15,15 +16,15 @@ use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::context::Lake;
-use crate::cursor::{BatchReader, GapRule, PartitionCursor, ReadFault};
+use crate::cursor::{BatchReader, GapRule, TablePartition};
 use crate::error::{LakeError, LakeResult};
-use crate::fetcher::{FETCH_WAIT, FetchKind, PARTITION_BYTES, TopicFetcher, WantedPartition};
+use crate::fetcher::{FETCH_WAIT, FetchKind, LeaderSession, PARTITION_BYTES, TopicFetcher};
 
 pub(crate) struct TopicReader<'a, E: Env> {
     lake: &'a Lake<E>,
     name: &'a Str,
     fetcher: TopicFetcher<'a, E>,
-    cursors: Vec<PartitionCursor>,
+    partitions: Vec<TablePartition>,
     /// The position after the pending records.
     pub(crate) position: TopicPosition,
     pub(crate) pending: PendingRecords,
@@ -50,7 +51,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
                 id: Uuid::default(),
                 leaders: Vec::new(),
             },
-            cursors: Vec::new(),
+            partitions: Vec::new(),
             position,
             pending: PendingRecords::default(),
             tombstone_life_ms: None,
@@ -71,90 +72,66 @@ impl<'a, E: Env> TopicReader<'a, E> {
     pub(crate) async fn poll(&mut self) -> LakeResult {
         self.obstacle = None;
         self.polled_ms = self.lake.env.wall_ms();
-        self.cursors.iter_mut().for_each(|cursor| cursor.is_available = false);
-        let mut all = Vec::from_iter(0..self.cursors.len());
-        all.sort_by_key(|index| self.cursors[*index].timestamp);
-        let answers = self.fetcher.fetch(self.wanted(&all, FetchKind::Poll), FetchKind::Poll).await;
-        let mut verified = Vec::new();
-        let mut rejected = Vec::new();
-        for (index, answer) in answers {
+        self.partitions.iter_mut().for_each(|partition| partition.is_available = false);
+        let mut all = Vec::from_iter(0..self.partitions.len());
+        all.sort_by_key(|index| self.partitions[*index].timestamp);
+        let mut events = Vec::new();
+        for (index, point, answer) in self.fetcher.fetch(self.wanted(&all), FetchKind::Poll).await {
             match answer {
-                Ok((answer, session))
-                    if answer.diverging_epoch.end_offset >= 0
-                        && self.tombstone_life_ms.is_some() =>
-                {
-                    let cursor = &mut self.cursors[index];
-                    cursor.set_unavailable();
-                    cursor.session = Some(session);
-                    cursor.diverges_at = Some(answer.diverging_epoch.end_offset);
-                    tracing::warn!(
-                        "{}-{index} lacks the leader epoch of its table, as after compaction and a move, or after a restore",
-                        self.name
-                    );
-                }
-                Ok((answer, _)) if answer.diverging_epoch.end_offset >= 0 => rejected.push(index),
-                Ok((answer, session)) => {
-                    let cursor = &mut self.cursors[index];
-                    cursor.accept_poll(
-                        &self.position.partitions[index],
-                        &answer,
-                        session,
-                        self.polled_ms,
-                    );
-                    if cursor.is_verified {
-                        verified.push((index, answer));
-                    }
-                }
-                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                    rejected.push(index)
-                }
+                Ok((answer, session)) => events
+                    .push((index, self.accept(index, point, &answer, session, FetchKind::Poll))),
                 Err(error) => self.set_aside(index, error)?,
             }
         }
-        if !rejected.is_empty() {
-            self.explain_rejections(&rejected).await?;
-        }
         let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes();
-        for (index, answer) in verified {
-            self.take(index, &answer, bytes_max, false)?;
-        }
-        self.note_if_caught_up();
-        Ok(())
+        self.react_to_all(events, bytes_max).await
     }
 
     /// Fetches once. In a backlog, only the partitions with the older records take part, so that all advance through time together.
     pub(crate) async fn read(&mut self) -> LakeResult {
         let mut wanted = Vec::from_iter(self.unread_partitions());
-        wanted.sort_by_key(|index| self.cursors[*index].timestamp);
+        wanted.sort_by_key(|index| self.partitions[*index].timestamp);
         if self.has_backlog {
             wanted.truncate(wanted.len().div_ceil(2));
         }
         let state = |reader: &Self| {
-            (
-                reader.position.offset_sum(),
-                reader.cursors.iter().filter(|cursor| cursor.is_verified).count(),
-            )
+            let verified = reader.partitions.iter().filter(|one| one.cursor.is_verified()).count();
+            (reader.wanted(&wanted), verified)
         };
         let before = state(self);
-        let answers =
-            self.fetcher.fetch(self.wanted(&wanted, FetchKind::Read), FetchKind::Read).await;
-        let bytes: usize = answers
+        let answers = self.fetcher.fetch(self.wanted(&wanted), FetchKind::Read).await;
+        let sizes = answers
             .iter()
-            .filter_map(|(_, answer)| Some(answer.as_ref().ok()?.0.records.as_ref()?.len()))
-            .sum();
-        let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes().max(1);
-        for (index, answer) in answers {
-            match answer {
-                Ok((answer, session))
-                    if answer.diverging_epoch.end_offset >= 0
-                        || self.cursors[index].session.as_ref() != Some(&session) =>
-                {
-                    self.cursors[index].set_unavailable()
+            .filter_map(|(.., answer)| Some(answer.as_ref().ok()?.0.records.as_ref()?.len()));
+        let bytes: usize = sizes.sum();
+        let mut events = Vec::new();
+        for (index, point, answer) in answers {
+            let (answer, session) = match answer {
+                Ok(answer) => answer,
+                Err(error) => {
+                    self.set_aside(index, error)?;
+                    continue;
                 }
-                Ok((answer, _)) => self.take(index, &answer, bytes_max, bytes == 0)?,
-                Err(error) => self.set_aside(index, error)?,
+            };
+            let was_checking = !self.partitions[index].cursor.is_verified();
+            let event = self.accept(index, point, &answer, session, FetchKind::Read);
+            let end = self.partitions[index].last_stable_offset.min(answer.last_stable_offset);
+            let is_at_end = end == self.position.partitions[index].offset;
+            // No batch is left to compare. The position never moves for an empty response, which does not prove that records are gone.
+            if was_checking
+                && bytes == 0
+                && self.tombstone_life_ms.is_some()
+                && is_at_end
+                && self.wanted(&[index]) == [(index, point)]
+            {
+                let leader = self.lake.client.leader_view(self.fetcher.leaders[index].1);
+                self.partitions[index].cursor.skip_comparison(leader);
             }
+            events.push((index, event));
         }
+        let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes().max(1);
+        self.has_backlog = bytes >= PARTITION_BYTES as usize / 2;
+        self.react_to_all(events, bytes_max).await?;
         if state(self) == before {
             for index in wanted {
                 let doing = format!(
@@ -165,70 +142,127 @@ impl<'a, E: Env> TopicReader<'a, E> {
                 self.set_aside(index, Error::Timeout { doing, after: FETCH_WAIT })?;
             }
         }
-        self.has_backlog = bytes >= PARTITION_BYTES as usize / 2;
-        self.note_if_caught_up();
         Ok(())
     }
 
-    fn take(
+    /// Passes an answer to the partition's cursor.
+    fn accept(
         &mut self,
         index: usize,
+        point: FetchPoint,
         answer: &PartitionData,
+        session: LeaderSession,
+        kind: FetchKind,
+    ) -> CursorEvent {
+        let leader = self.lake.client.leader_view(session.1);
+        let partition = &mut self.partitions[index];
+        if partition.session.replace(session) != partition.session {
+            partition.cursor.reconnect();
+        }
+        partition.is_available = true;
+        // The ends of a poll hold for the reads after it. If the leader had its doubts then, the first read brings them.
+        let has_ends = answer.error_code == 0 && answer.diverging_epoch.end_offset < 0;
+        if has_ends && (kind == FetchKind::Poll || !partition.cursor.is_verified()) {
+            partition.note_ends(answer, self.polled_ms);
+        }
+        partition.cursor.accept(point, answer, leader)
+    }
+
+    async fn react_to_all(
+        &mut self,
+        mut events: Vec<(usize, CursorEvent)>,
         bytes_max: usize,
-        is_response_empty: bool,
     ) -> LakeResult {
-        if !is_response_empty && answer.records.as_ref().is_none_or(|records| records.is_empty()) {
-            return Ok(());
+        let is_lost = |one: &TablePartition| one.cursor.next_step(-1) == CursorStep::FindBounds;
+        let lost = Vec::from_iter(
+            (0..self.partitions.len()).filter(|index| is_lost(&self.partitions[*index])),
+        );
+        if !lost.is_empty() {
+            self.lake.client.forget(self.name);
+            let names = Vec::from_iter(lost.iter().map(|index| self.partition(*index)));
+            let all = self
+                .partitions
+                .iter_mut()
+                .zip(&self.fetcher.leaders)
+                .filter(|(one, _)| is_lost(one));
+            let cursors =
+                all.zip(&names).map(|((one, (_, epoch)), name)| (name, *epoch, &mut one.cursor));
+            events.extend(
+                lost.into_iter().zip(self.lake.client.look_up_for(cursors.collect()).await?),
+            );
         }
-        let only_compares = self
-            .cursors
-            .iter()
-            .enumerate()
-            .any(|(other, cursor)| other != index && cursor.is_in_doubt());
-        let gaps = GapRule {
-            tombstone_life_ms: self.tombstone_life_ms,
-            behind_ms: self.lake.env.wall_ms() - self.position.caught_up_ms,
-        };
-        let offset = self.position.partitions[index].offset;
-        let end = self.cursors[index].last_stable_offset.min(answer.last_stable_offset);
-        let mut batches = BatchReader {
-            index,
-            cursor: &mut self.cursors[index],
-            topic: &mut self.position,
-            pending: &mut self.pending,
-            gaps,
-            only_compares,
-        };
-        if is_response_empty && gaps.tombstone_life_ms.is_some() && end == offset {
-            // No batch is left to compare. The position never moves for an empty response, which does not prove that records are gone.
-            batches.cursor.set_verified();
+        for (index, event) in &events {
+            self.partitions[*index].is_available &=
+                matches!(event, CursorEvent::Batches(_) | CursorEvent::Checking);
         }
-        match batches.take(answer, bytes_max) {
-            Ok(()) => Ok(()),
-            Err(ReadFault::OtherRecord(at)) => Err(self.other_history(&format!(
-                "{} has another record at offset {at} than the table",
-                self.partition(index)
-            ))),
-            Err(ReadFault::Damaged(error)) => {
-                let doing = format!("read {} after offset {offset}", self.partition(index));
-                self.set_aside(
+        self.partitions
+            .iter_mut()
+            .for_each(|one| one.was_ever_verified |= one.cursor.is_verified());
+        events.into_iter().try_for_each(|(index, event)| self.react(index, event, bytes_max))?;
+        if self.partitions.iter().all(|one| one.is_available) && !self.has_more() {
+            self.position.caught_up_ms = self.polled_ms;
+        }
+        Ok(())
+    }
+
+    fn react(&mut self, index: usize, event: CursorEvent, bytes_max: usize) -> LakeResult {
+        let partition = self.partition(index);
+        let PartitionPosition { offset, first_end, .. } = self.position.partitions[index];
+        let lacks =
+            || format!("{partition} lacks records below offset {offset} that the table has");
+        let damage = match event {
+            CursorEvent::Checking => None,
+            // This may be a copy of the table's cluster, with other records, and without some that the original still has.
+            CursorEvent::Batches(_) | CursorEvent::Gap(_) if self.is_in_doubt() => None,
+            CursorEvent::Batches(batches) => {
+                let behind_ms = self.lake.env.wall_ms() - self.position.caught_up_ms;
+                let mut reader = BatchReader {
                     index,
-                    Error::answer(
-                        ErrorCode::CorruptMessage.code(),
-                        doing,
-                        Some(&error.to_string()),
-                    ),
-                )
+                    partition: &mut self.partitions[index],
+                    topic: &mut self.position,
+                    pending: &mut self.pending,
+                    gaps: GapRule { tombstone_life_ms: self.tombstone_life_ms, behind_ms },
+                };
+                reader.take(batches, bytes_max).err()
             }
-        }
+            CursorEvent::Gap(gap) => {
+                self.partitions[index].cursor.move_to(gap.end);
+                self.position.partitions[index] =
+                    PartitionPosition::at_start_of(gap.end..first_end);
+                self.position.add_loss(index as i32, gap);
+                None
+            }
+            CursorEvent::Doubt => {
+                self.lake.client.forget(self.name);
+                self.obstacle.get_or_insert_with(|| Error::Invalid(lacks()));
+                None
+            }
+            CursorEvent::Divergence(Divergence::From(_)) => {
+                return Err(self.other_history(&lacks()));
+            }
+            CursorEvent::Divergence(Divergence::OtherRecord(at)) => {
+                return Err(self.other_history(&format!(
+                    "{partition} has another record at offset {at} than the table"
+                )));
+            }
+            CursorEvent::Rejected(code) => {
+                return self.set_aside(index, self.fetcher.failure(index, code.code()));
+            }
+            CursorEvent::Damaged(error) => Some(error),
+        };
+        let Some(damage) = damage else { return Ok(()) };
+        let doing = format!("read {partition} after offset {offset}");
+        self.set_aside(
+            index,
+            Error::answer(ErrorCode::CorruptMessage.code(), doing, Some(&damage.to_string())),
+        )
     }
 
     fn unread_partitions(&self) -> impl Iterator<Item = usize> {
         let is_in_doubt = self.is_in_doubt();
-        (0..self.cursors.len()).filter(move |index| {
-            let cursor = &self.cursors[*index];
-            cursor.needs_fetch(&self.position.partitions[*index])
-                && !(is_in_doubt && cursor.is_verified)
+        (0..self.partitions.len()).filter(move |index| {
+            let partition = &self.partitions[*index];
+            partition.needs_fetch() && !(is_in_doubt && partition.cursor.is_verified())
         })
     }
 
@@ -239,26 +273,26 @@ impl<'a, E: Env> TopicReader<'a, E> {
     /// A number that rises with each record that is read, and with each partition that is first compared.
     pub(crate) fn work_done(&self) -> i64 {
         self.position.offset_sum()
-            + self.cursors.iter().filter(|cursor| cursor.was_ever_verified).count() as i64
+            + self.partitions.iter().filter(|one| one.was_ever_verified).count() as i64
     }
 
     /// While one partition is in doubt, the table takes no records from the others. This may be a copy of its cluster, and with one
     /// row from there, the table could not return to the original.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.cursors.iter().any(PartitionCursor::is_in_doubt)
+        self.partitions.iter().any(TablePartition::is_in_doubt)
     }
 
     /// Whether a leader has let this client read.
     pub(crate) fn has_access(&self) -> bool {
-        self.cursors.iter().any(|cursor| cursor.target.is_some())
+        self.partitions.iter().any(|one| one.target.is_some())
     }
 
     /// The first partition that is not read up to the end that it had at the start.
     pub(crate) fn unfinished_partition(&self) -> Option<TopicPartition> {
-        let is_finished = |(cursor, position): (&PartitionCursor, &PartitionPosition)| {
-            cursor.was_ever_verified && cursor.target.is_some_and(|end| position.offset >= end)
+        let is_finished = |(one, position): (&TablePartition, &PartitionPosition)| {
+            one.was_ever_verified && one.target.is_some_and(|end| position.offset >= end)
         };
-        self.cursors
+        self.partitions
             .iter()
             .zip(&self.position.partitions)
             .position(|pair| !is_finished(pair))
@@ -268,26 +302,20 @@ impl<'a, E: Env> TopicReader<'a, E> {
     /// The partition that an open transaction has held up the longest, and since when.
     pub(crate) fn open_transaction(&self) -> Option<(TopicPartition, i64)> {
         let held = self
-            .cursors
+            .partitions
             .iter()
             .enumerate()
-            .filter_map(|(index, cursor)| Some((cursor.held_since_ms?, index)));
+            .filter_map(|(index, one)| Some((one.held_since_ms?, index)));
         held.min().map(|(since_ms, index)| (self.partition(index), since_ms))
     }
 
     /// The sum of the partitions' end offsets, as far as they are known.
     pub(crate) fn end_offsets(&self) -> i64 {
-        self.cursors
+        self.partitions
             .iter()
             .zip(&self.position.partitions)
-            .map(|(cursor, position)| cursor.high_watermark.max(position.offset))
+            .map(|(one, position)| one.high_watermark.max(position.offset))
             .sum()
-    }
-
-    fn note_if_caught_up(&mut self) {
-        if self.cursors.iter().all(|cursor| cursor.is_available) && !self.has_more() {
-            self.position.caught_up_ms = self.polled_ms;
-        }
     }
 
     async fn find_leaders(&mut self) -> LakeResult {
@@ -324,7 +352,8 @@ impl<'a, E: Env> TopicReader<'a, E> {
                 self.fetcher.leaders =
                     topic.partitions.iter().map(|one| (one.leader, one.leader_epoch)).collect();
                 self.position.partitions.resize(count, PartitionPosition::at_start_of(0..0));
-                self.cursors.resize_with(count, PartitionCursor::default);
+                let added = &self.position.partitions[self.partitions.len()..];
+                self.partitions.extend(added.iter().map(TablePartition::new));
                 return Ok(());
             }
         };
@@ -386,53 +415,11 @@ impl<'a, E: Env> TopicReader<'a, E> {
         Ok(())
     }
 
-    /// Retention has passed these positions, or the logs have lost records that the table has.
-    async fn explain_rejections(&mut self, rejected: &[usize]) -> LakeResult {
-        self.lake.client.forget(self.name);
-        let starts = self.list_offsets(rejected, OffsetSpec::Earliest).await?;
-        let now = self.lake.env.now();
-        let mut removed = Vec::new();
-        for (index, start) in rejected.iter().copied().zip(starts) {
-            let position = self.position.partitions[index];
-            if position.offset < start {
-                removed.push((index, start));
-                self.cursors[index].set_unavailable();
-                self.cursors[index].rejected_since = None;
-                continue;
-            }
-            // A leader that has been replaced has a short log too, until it is fenced.
-            let doubt = if self.fetcher.leaders[index].1 < position.epoch {
-                OLD_LEADER_DOUBT
-            } else {
-                DOUBT
-            };
-            let finding = format!(
-                "{} lacks records below offset {} that the table has",
-                self.partition(index),
-                position.offset
-            );
-            if now.since(*self.cursors[index].rejected_since.get_or_insert(now)) >= doubt {
-                return Err(self.other_history(&finding));
-            }
-            self.cursors[index].set_unavailable();
-            self.obstacle.get_or_insert(Error::Invalid(finding));
-        }
-        // A copy of the cluster may have removed records that the original still has.
-        if !self.is_in_doubt() {
-            for (index, start) in removed {
-                let PartitionPosition { offset, first_end, .. } = self.position.partitions[index];
-                self.position.add_loss(index as i32, offset..start);
-                self.position.partitions[index] = PartitionPosition::at_start_of(start..first_end);
-            }
-        }
-        Ok(())
-    }
-
     fn set_aside(&mut self, index: usize, error: Error) -> LakeResult {
-        self.cursors[index].set_unavailable();
-        self.cursors[index].rejected_since = None;
+        self.partitions[index].is_available = false;
+        self.partitions[index].cursor.reconnect();
         self.lake.client.forget(self.name);
-        if !error.is_retriable() && error.code() != Some(ErrorCode::OffsetOutOfRange) {
+        if !error.is_retriable() {
             return Err(error.into());
         }
         self.obstacle.get_or_insert(error);
@@ -445,18 +432,16 @@ impl<'a, E: Env> TopicReader<'a, E> {
         ))
     }
 
-    fn wanted(&self, indexes: &[usize], kind: FetchKind) -> Vec<WantedPartition> {
-        Vec::from_iter(indexes.iter().map(|&index| {
-            let position = &self.position.partitions[index];
-            let offset = if kind == FetchKind::Poll {
-                position.offset
-            } else {
-                self.cursors[index].fetch_offset(position)
-            };
-            let last_epoch =
-                if self.cursors[index].diverges_at.is_some() { -1 } else { position.epoch };
-            WantedPartition { index, offset, last_epoch }
-        }))
+    /// The next fetch of each of these partitions, unless its cursor needs the bounds of the log first.
+    fn wanted(&self, indexes: &[usize]) -> Vec<(usize, FetchPoint)> {
+        let point = |&index: &usize| match self.partitions[index]
+            .cursor
+            .next_step(self.fetcher.leaders[index].1)
+        {
+            CursorStep::Fetch(point) => Some((index, point)),
+            CursorStep::FindTime(_) | CursorStep::FindBounds => None,
+        };
+        indexes.iter().filter_map(point).collect()
     }
 
     async fn list_offsets(&self, indexes: &[usize], spec: OffsetSpec) -> Result<Vec<i64>, Error> {
@@ -485,4 +470,3 @@ impl<'a, E: Env> TopicReader<'a, E> {
 const SETTINGS_EVERY: Duration = Duration::from_secs(60);
 /// A table stops only if the cluster contradicts it for so long.
 const DOUBT: Duration = Duration::from_secs(3);
-const OLD_LEADER_DOUBT: Duration = Duration::from_secs(30);

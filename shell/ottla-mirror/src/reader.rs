@@ -4,23 +4,20 @@
 //! A cursor is the reader's state for one partition, with the position (the next offset to read). A parcel is the result of one
 //! fetch for one partition.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_client::copying::walk::offsets;
-use ottla_client::{Admin, Error, Isolation, Lane, OffsetSpec, Result, Target};
+use ottla_client::cursor::{CursorEvent, CursorOptions, CursorStep, Divergence, PartitionCursor};
+use ottla_client::fetching::{FetchPlan, PartitionFetch};
+use ottla_client::{Error, Lane, Result, Target};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
-use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use tokio::sync::mpsc;
 
 use crate::context::{FETCH_BYTES_MIN, MirrorContext};
 use crate::progress::Obstacle;
-use crate::repack::{SourcePosition, repack};
+use crate::repack::{FormerCopies, SourcePosition, repack};
 use crate::restored::{MatchOutcome, copy_from, match_records};
 use crate::route::{CopyRoute, Parcel};
 
@@ -35,22 +32,15 @@ pub(crate) struct LeaderReader<E: Env> {
 
 pub(crate) struct SourceCursor {
     route: Arc<CopyRoute>,
-    position: SourcePosition,
-    /// The position is outside the log, or not known yet.
-    is_out_of_range: bool,
-    /// The log was checked for truncation by timestamp, and cannot have been replaced since.
-    is_compared: bool,
-    /// An offset below the position that holds a record which the mirror has not read. It shows that the log was truncated and has
-    /// grown again.
-    unread: Option<i64>,
+    cursor: PartitionCursor,
+    /// Set while the next records may be in the target already.
+    former: Option<FormerCopies>,
     /// The leader has accepted the position, and the session knows that.
     is_confirmed: bool,
     has_got_records: bool,
     /// After an error, the partition is left out of fetches until this time. Otherwise its error would make every fetch return at
     /// once.
     rests_until: Option<MonoTime>,
-    /// Since when a leader with an epoch older than the position's has rejected the position.
-    doubted_since: Option<MonoTime>,
     /// The position after fetched records that were not passed on, because the target may have them already.
     unmatched_to: Option<SourcePosition>,
     /// The end offset of a topic whose restore may be under way, and the time since which it has not risen.
@@ -75,7 +65,7 @@ impl<E: Env> LeaderReader<E> {
                     tracing::debug!(%error, leader = self.leader, "the mirror cannot fetch");
                     self.context.outdated.notify_one();
                     (bytes_max, pause) = (FETCH_BYTES_MIN, REST);
-                    self.cursors.iter_mut().for_each(|cursor| cursor.is_compared = false);
+                    self.cursors.iter_mut().for_each(|one| one.cursor.reconnect());
                     continue;
                 }
             };
@@ -90,7 +80,7 @@ impl<E: Env> LeaderReader<E> {
             // While no fetch is in flight, the reader would not notice a restart of the leader. So check the logs again after a
             // long pause.
             if self.context.now().since(answered_at) > UNWATCHED_MAX {
-                self.cursors.iter_mut().for_each(|cursor| cursor.is_compared = false);
+                self.cursors.iter_mut().for_each(|one| one.cursor.reconnect());
             }
         }
     }
@@ -98,26 +88,46 @@ impl<E: Env> LeaderReader<E> {
     /// Fetches once, and returns the parcels and the number of fetched bytes.
     async fn next_parcels(&mut self, bytes_max: i32) -> Result<(Vec<Parcel>, usize)> {
         let now = self.context.now();
-        let is_awake = |cursor: &SourceCursor| cursor.rests_until.is_none_or(|at| at <= now);
         let awake =
-            Vec::from_iter((0..self.cursors.len()).filter(|at| is_awake(&self.cursors[*at])));
-        let out_of_range =
-            Vec::from_iter(awake.iter().copied().filter(|at| self.cursors[*at].is_out_of_range));
+            Vec::from_iter((0..self.cursors.len()).filter(|at| self.cursors[*at].is_awake(now)));
         if awake.is_empty() {
             return Ok((Vec::new(), 0));
         }
-        self.compare_times(&awake).await?;
-        if !out_of_range.is_empty() {
-            return Ok((self.find_places(&out_of_range).await?, 0));
+        let wanted =
+            Vec::from_iter(awake.iter().filter_map(|at| self.cursors[*at].next_fetch(bytes_max)));
+        if wanted.len() < awake.len() {
+            return Ok((self.look_up(now).await?, 0));
         }
-        let request = |version| self.request(&awake, bytes_max, version);
-        let to = (Target::Broker(self.leader), FETCH_LANE);
-        let response = self.context.source.call_on_slow_link(to, true, request).await?;
-        Error::check(response.error_code, || "fetch".to_owned(), None)?;
-        let answers = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let bytes =
-            answers.filter_map(|answer| answer.records.as_ref()).map(|records| records.len()).sum();
-        let mut parcels = self.take(response);
+        // The first fetch of a partition does not wait for records.
+        let is_new = awake.iter().any(|at| !self.cursors[*at].is_confirmed);
+        let max_wait = if is_new { Duration::ZERO } else { FETCH_WAIT };
+        let plan = FetchPlan { max_wait, ..FetchPlan::new(wanted, bytes_max) };
+        let answers = self
+            .context
+            .source
+            .fetch_unthrottled((Target::Broker(self.leader), FETCH_LANE), &plan)
+            .await?;
+        let bytes = answers
+            .iter()
+            .flatten()
+            .filter_map(|answer| answer.records.as_ref())
+            .map(|records| records.len())
+            .sum();
+        self.cursors.iter_mut().for_each(|cursor| cursor.has_got_records = false);
+        let mut parcels = Vec::new();
+        for ((at, requested), answer) in awake.iter().zip(&plan.partitions).zip(answers) {
+            let Some(answer) = answer else { continue };
+            let own = &mut self.cursors[*at];
+            let event = own.cursor.accept(
+                requested.point,
+                &answer,
+                self.context.source.leader_view(requested.leader_epoch),
+            );
+            parcels.extend(own.react(&self.context, event, answer.high_watermark));
+        }
+        // The first partitions of a fetch may fill the response, and only the very first may exceed the size limit. So move the
+        // partitions that got records to the end, to give the others a turn.
+        self.cursors.sort_by_key(|cursor| cursor.has_got_records);
         for cursor in &mut self.cursors {
             if let Some(fetched_to) = cursor.unmatched_to.take() {
                 parcels.extend(Box::pin(cursor.match_former(&self.context, fetched_to)).await);
@@ -126,101 +136,18 @@ impl<E: Env> LeaderReader<E> {
         Ok((parcels, bytes))
     }
 
-    fn request(&self, awake: &[usize], bytes_max: i32, version: i16) -> FetchRequest {
-        let mut topics = Vec::<FetchTopic>::new();
-        for SourceCursor { route, position, .. } in awake.iter().map(|at| &self.cursors[*at]) {
-            let partition = FetchPartition {
-                partition: route.source.partition,
-                current_leader_epoch: route.leader.map_or(-1, |(_, epoch)| epoch),
-                fetch_offset: position.offset,
-                last_fetched_epoch: if version >= EPOCH_VERSION { position.epoch } else { -1 },
-                partition_max_bytes: bytes_max,
-                ..Default::default()
-            };
-            match topics.last_mut().filter(|last| last.topic == route.source.topic) {
-                Some(last) => last.partitions.push(partition),
-                None => topics.push(FetchTopic {
-                    topic: route.source.topic.clone(),
-                    topic_id: route.source_id,
-                    partitions: vec![partition],
-                    ..Default::default()
-                }),
-            }
-        }
-        // The first fetch of a partition does not wait for records.
-        let is_new = awake.iter().any(|at| !self.cursors[*at].is_confirmed);
-        FetchRequest {
-            max_wait_ms: if is_new { 0 } else { FETCH_WAIT.as_millis() as i32 },
-            min_bytes: 1,
-            max_bytes: bytes_max,
-            isolation_level: READ_COMMITTED,
-            topics,
-            ..Default::default()
-        }
-    }
-
-    fn take(&mut self, response: FetchResponse) -> Vec<Parcel> {
-        let mut answers = BTreeMap::new();
-        for topic in &response.responses {
-            // A fetch response identifies a topic either by name or by id, depending on its version.
-            let key = |index| (topic.topic.as_str(), topic.topic_id.as_u128(), index);
-            answers.extend(topic.partitions.iter().map(|one| (key(one.partition_index), one)));
-        }
-        let mut parcels = Vec::new();
-        for cursor in &mut self.cursors {
-            let source = &cursor.route.source;
-            let id = cursor.route.source_id.as_u128();
-            let by_id = answers.get(&("", id, source.partition));
-            let answer =
-                by_id.or(answers.get(&(source.topic.as_str(), 0, source.partition))).copied();
-            cursor.has_got_records = false;
-            parcels.extend(answer.and_then(|answer| cursor.take(&self.context, answer)));
-        }
-        // The first partitions of a fetch may fill the response, and only the very first may exceed the size limit. So move the
-        // partitions that got records to the end, to give the others a turn.
-        self.cursors.sort_by_key(|cursor| cursor.has_got_records);
-        parcels
-    }
-
-    /// Detects truncation by timestamps. A single node keeps its leader epoch even if it loses records, but a record below the
-    /// position that is newer than all copied ones reveals the truncation.
-    async fn compare_times(&mut self, awake: &[usize]) -> Result<()> {
-        let mut wanted = Vec::new();
-        for cursor in awake.iter().map(|at| &self.cursors[*at]).filter(|one| !one.is_compared) {
-            let later = cursor.position.newest_ms.checked_add(1).filter(|ms| *ms > 0);
-            wanted.extend(later.map(|ms| (cursor.route.source.clone(), OffsetSpec::Timestamp(ms))));
-        }
-        let admin = Admin::new(self.context.source.clone());
-        let found = admin.list_offsets(&wanted, Isolation::ReadUncommitted).await?;
-        for at in awake {
-            let cursor = &mut self.cursors[*at];
-            if !std::mem::replace(&mut cursor.is_compared, true) {
-                let read = cursor.position.gaps_end..cursor.position.offset;
-                let first_later = found.get(&cursor.route.source).map(|one| one.offset);
-                cursor.unread = first_later.filter(|offset| read.contains(offset));
-            }
-        }
-        Ok(())
-    }
-
-    /// Moves cursors that are outside their logs to the nearer end.
-    async fn find_places(&mut self, out_of_range: &[usize]) -> Result<Vec<Parcel>> {
-        let context = &self.context;
-        let wanted =
-            Vec::from_iter(out_of_range.iter().map(|at| self.cursors[*at].route.source.clone()));
-        let isolation = Isolation::ReadUncommitted;
-        let starts = offsets(&context.source, &wanted, OffsetSpec::Earliest, isolation).await?;
-        let ends = offsets(&context.source, &wanted, OffsetSpec::Latest, isolation).await?;
-        let mut parcels = Vec::new();
-        for at in out_of_range {
-            let cursor = &mut self.cursors[*at];
-            let source = &cursor.route.source;
-            match starts.get(source).zip(ends.get(source)) {
-                Some((start, end)) => parcels.extend(cursor.find_place(context, *start, *end)),
-                None => cursor.rest(context),
-            }
-        }
-        Ok(parcels)
+    /// Answers the cursors that need offsets before they can fetch.
+    async fn look_up(&mut self, now: MonoTime) -> Result<Vec<Parcel>> {
+        let mut awake = Vec::from_iter(self.cursors.iter_mut().filter(|one| one.is_awake(now)));
+        let cursors = awake
+            .iter_mut()
+            .map(|one| (&one.route.source, one.route.leader_epoch(), &mut one.cursor));
+        let events = self.context.source.look_up_for(cursors.collect()).await?;
+        Ok(awake
+            .into_iter()
+            .zip(events)
+            .filter_map(|(one, event)| one.react(&self.context, event, -1))
+            .collect())
     }
 }
 
@@ -228,58 +155,88 @@ impl SourceCursor {
     pub(crate) fn new(route: Arc<CopyRoute>, position: SourcePosition) -> SourceCursor {
         SourceCursor {
             route,
-            position,
-            is_out_of_range: position.offset < 0,
-            is_compared: false,
-            unread: None,
+            cursor: PartitionCursor::new(position.in_log(), CURSOR_OPTIONS),
+            former: position.former,
             is_confirmed: false,
             has_got_records: false,
             rests_until: None,
-            doubted_since: None,
             unmatched_to: None,
             restored_to: None,
         }
     }
 
-    fn take<E: Env>(
+    fn position(&self) -> SourcePosition {
+        SourcePosition::new(self.cursor.position(), self.former)
+    }
+
+    fn is_awake(&self, now: MonoTime) -> bool {
+        self.rests_until.is_none_or(|at| at <= now)
+    }
+
+    fn next_fetch(&self, max_bytes: i32) -> Option<PartitionFetch> {
+        let leader_epoch = self.route.leader_epoch();
+        let CursorStep::Fetch(point) = self.cursor.next_step(leader_epoch) else { return None };
+        Some(PartitionFetch {
+            partition: self.route.source.clone(),
+            topic_id: self.route.source_id,
+            leader_epoch,
+            point,
+            max_bytes,
+        })
+    }
+
+    fn react<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
-        answer: &PartitionData,
+        event: CursorEvent,
+        high_watermark: i64,
     ) -> Option<Parcel> {
         let source = &self.route.source;
-        let fault = match Error::check(answer.error_code, || format!("read {source}"), None) {
-            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                self.is_out_of_range = true;
-                return None;
+        let position = self.position();
+        let offset = position.offset;
+        let unreadable = |error| Some(format!("cannot read {source} at offset {offset}: {error}"));
+        let fault = match event {
+            CursorEvent::Checking => return None,
+            CursorEvent::Doubt => None,
+            CursorEvent::Damaged(error) => unreadable(error),
+            CursorEvent::Rejected(code) => {
+                let error = Error::answer(code.code(), format!("read {source}"), None);
+                (!is_passing(&error)).then(|| error.to_string())
             }
-            Err(error) if is_passing(&error) => None,
-            Err(error) => Some(error.to_string()),
-            Ok(()) if answer.diverging_epoch.end_offset >= 0 => {
-                return self.step_back(context, self.last_common(&answer.diverging_epoch));
-            }
-            Ok(()) if self.unread.is_some() => {
-                return self.step_back(context, self.position.offset);
-            }
-            Ok(()) => match repack(answer, self.position, self.batch_bytes_max(context)) {
-                Err(error) => Some(format!(
-                    "cannot read {source} at offset {}: {error}",
-                    self.position.offset
-                )),
-                Ok((_, next)) if next == self.position && self.is_confirmed => return None,
-                Ok((batches, next)) if next.former.is_some() && !batches.is_empty() => {
-                    self.unmatched_to = Some(next);
-                    self.has_got_records = true;
-                    return None;
+            CursorEvent::Gap(gap) => {
+                if offset < 0 && gap.end > 0 {
+                    tracing::warn!(
+                        "the copy of {source} begins at offset {}: the source has removed all before",
+                        gap.end
+                    );
                 }
-                Ok((batches, next)) => {
-                    let mut progress = context.progress.lock();
-                    progress.note_end(&self.route, answer.high_watermark, context.now());
-                    progress.unblock(&Obstacle::Reading(source.clone()));
-                    self.has_got_records = next != self.position;
-                    (self.position, self.is_confirmed, self.doubted_since) = (next, true, None);
-                    return Some(Parcel { batches, ..self.empty_parcel() });
+                context.progress.lock().note_loss(&self.route, (offset, gap.end), context.now());
+                return self.jump(gap.end);
+            }
+            CursorEvent::Divergence(Divergence::From(common) | Divergence::OtherRecord(common)) => {
+                context.progress.lock().note_truncation(&self.route, offset, common);
+                return self.jump(common);
+            }
+            CursorEvent::Batches(batches) => {
+                match repack(batches, position, self.batch_bytes_max(context)) {
+                    Err(error) => unreadable(error),
+                    Ok((_, next)) if next == position && self.is_confirmed => return None,
+                    Ok((batches, next)) if next.former.is_some() && !batches.is_empty() => {
+                        self.unmatched_to = Some(next);
+                        self.has_got_records = true;
+                        return None;
+                    }
+                    Ok((batches, next)) => {
+                        let mut progress = context.progress.lock();
+                        progress.note_end(&self.route, high_watermark, context.now());
+                        progress.unblock(&Obstacle::Reading(source.clone()));
+                        self.has_got_records = next != position;
+                        self.is_confirmed = true;
+                        self.cursor.advance_to(next.in_log());
+                        return Some(Parcel { batches, ..self.empty_parcel() });
+                    }
                 }
-            },
+            }
         };
         match fault {
             Some(fault) => context.progress.lock().block(
@@ -300,64 +257,9 @@ impl SourceCursor {
         self.route.batch_bytes_max.min(slice)
     }
 
-    /// The end of the records that the leader's log and the copy have in common.
-    fn last_common(&self, leaders: &EpochEndOffset) -> i64 {
-        let SourcePosition { offset, epoch, epoch_start, .. } = self.position;
-        leaders.end_offset.min(if leaders.epoch < epoch { epoch_start } else { offset })
-    }
-
-    fn find_place<E: Env>(
-        &mut self,
-        context: &MirrorContext<E>,
-        start: i64,
-        end: i64,
-    ) -> Option<Parcel> {
-        let offset = self.position.offset;
-        self.is_out_of_range = false;
-        if offset < start {
-            if offset < 0 && start > 0 {
-                let source = &self.route.source;
-                tracing::warn!(
-                    "the copy of {source} begins at offset {start}: the source has removed all before"
-                );
-            }
-            context.progress.lock().note_loss(&self.route, (offset, start), context.now());
-            return self.jump(start);
-        }
-        // The leader knows no epoch as late as the position's, so it has none of that epoch's records.
-        let lacks_epoch = self.is_ahead_of_leader();
-        if offset > end || lacks_epoch {
-            let common = if lacks_epoch { self.position.epoch_start.min(end) } else { end };
-            return self.step_back(context, common.max(start));
-        }
-        self.rest(context);
-        None
-    }
-
-    /// Goes back after the source's log was truncated.
-    fn step_back<E: Env>(&mut self, context: &MirrorContext<E>, end: i64) -> Option<Parcel> {
-        // A deposed leader has a short log too. Rewinding to its end offset would copy records twice, so wait first.
-        if self.is_ahead_of_leader()
-            && context.now().since(*self.doubted_since.get_or_insert(context.now())) < DOUBT_MAX
-        {
-            context.outdated.notify_one();
-            self.rest(context);
-            return None;
-        }
-        let end = self.unread.map_or(end, |unread| unread.min(end));
-        if end < self.position.offset {
-            context.progress.lock().note_truncation(&self.route, self.position.offset, end);
-        }
-        self.jump(end)
-    }
-
-    fn is_ahead_of_leader(&self) -> bool {
-        self.route.leader.is_some_and(|(_, epoch)| (0..self.position.epoch).contains(&epoch))
-    }
-
     fn jump(&mut self, offset: i64) -> Option<Parcel> {
-        (self.position, self.is_confirmed, self.unread) =
-            (self.position.moved_to(offset), false, None);
+        self.cursor.move_to(offset);
+        self.is_confirmed = false;
         Some(self.empty_parcel())
     }
 
@@ -366,7 +268,7 @@ impl SourceCursor {
             route: Arc::clone(&self.route),
             batches: Vec::new(),
             matched: Vec::new(),
-            next: self.position,
+            next: self.position(),
         }
     }
 
@@ -376,7 +278,7 @@ impl SourceCursor {
         context: &MirrorContext<E>,
         fetched_to: SourcePosition,
     ) -> Option<Parcel> {
-        let from = self.position.offset;
+        let from = self.position().offset;
         let source = self.route.source.clone();
         let mut outcome =
             match_records(context, &self.route, from..fetched_to.offset, fetched_to.former?).await;
@@ -390,10 +292,13 @@ impl SourceCursor {
         match outcome {
             Ok(MatchOutcome::Decided { runs, next, former }) => {
                 context.progress.lock().unblock(&Obstacle::Reading(source));
-                // Skipped records were not read, so their timestamps must not count as a sign of a truncation.
-                let moved = SourcePosition { gaps_end: next, ..self.position.moved_to(next) };
-                let position = if next == fetched_to.offset { fetched_to } else { moved };
-                self.position = SourcePosition { former, ..position };
+                let moved = self.cursor.position().moved_to(next);
+                self.cursor.advance_to(if next == fetched_to.offset {
+                    fetched_to.in_log()
+                } else {
+                    moved
+                });
+                self.former = former;
                 return Some(Parcel { matched: runs, ..self.empty_parcel() });
             }
             Err(error) if !is_passing(&error) => {
@@ -410,7 +315,8 @@ impl SourceCursor {
 
     fn rest<E: Env>(&mut self, context: &MirrorContext<E>) {
         self.rests_until = Some(context.now() + REST);
-        (self.is_compared, self.is_confirmed) = (false, false);
+        self.cursor.reconnect();
+        self.is_confirmed = false;
     }
 }
 
@@ -430,15 +336,13 @@ pub(crate) fn next_size(bytes: i32, took: Duration) -> i32 {
 
 const FETCH_LANE: Lane = Lane(2);
 const FETCH_WAIT: Duration = Duration::from_millis(500);
-/// The first version of Fetch with which the leader checks the epoch of the last batch.
-const EPOCH_VERSION: i16 = 12;
-const READ_COMMITTED: i8 = 1;
 const UNWATCHED_MAX: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_millis(500);
 /// After a fetch with fewer bytes the reader pauses, so that a slow producer does not cause one fetch per record.
 const TRICKLE_BYTES: usize = 8 << 10;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(20);
-/// How long a leader with an old epoch is distrusted. A deposed leader is fenced long before this time is over.
-const DOUBT_MAX: Duration = Duration::from_secs(60);
+/// A deposed leader is fenced long before a minute is over.
+const CURSOR_OPTIONS: CursorOptions =
+    CursorOptions { compares_time: true, doubt_ms: 0, old_leader_doubt_ms: 60_000 };
 /// A partition that has got no record for this long is not being restored.
 const RESTORE_PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -6,8 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_client::copying::committed::{AbortFilter, UNPACKED_BYTES_MAX, next_entry};
-use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_client::cursor::{FetchedBatch, FetchedBatches, LogPosition, UNPACKED_BYTES_MAX};
 use ottla_protocol::records::{
     BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression, TimestampType, legacy,
     records,
@@ -16,19 +15,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::offset_map::OffsetRun;
 
-/// A position in a source partition.
+/// A position in a source partition, as the target stores it. The fields are those of a [`LogPosition`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SourcePosition {
-    /// The next offset to read; -1 before the mirror has first fetched the partition.
+    /// -1 before the mirror has first fetched the partition.
     pub(crate) offset: i64,
-    /// The leader epoch of the last batch, or -1. With it the leader can tell that its log was truncated.
     pub(crate) epoch: i32,
-    /// The first offset that was read in that epoch.
     pub(crate) epoch_start: i64,
-    /// The highest timestamp of all records read, or -1. A newer record below `offset` also shows a truncation.
     pub(crate) newest_ms: i64,
-    /// The end of the last range of missing offsets. Another replica may still have records there that compaction has removed from
-    /// this one.
     pub(crate) gaps_end: i64,
     /// Set while the next records may be in the target already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -71,43 +65,37 @@ impl SourcePosition {
         }
     }
 
-    /// The position after records were removed from the log.
-    pub(crate) fn moved_to(self, offset: i64) -> SourcePosition {
-        let gaps_end = self.gaps_end.min(offset);
-        SourcePosition { offset, epoch: -1, epoch_start: offset, gaps_end, ..self }
+    pub(crate) fn new(log: &LogPosition, former: Option<FormerCopies>) -> SourcePosition {
+        let LogPosition { offset, epoch, epoch_start, newest_ms, gaps_end, .. } = *log;
+        SourcePosition { offset, epoch, epoch_start, newest_ms, gaps_end, former }
     }
 
-    fn advance(&mut self, offset: i64, epoch: i32) {
-        if epoch != self.epoch {
-            (self.epoch, self.epoch_start) = (epoch, self.offset);
-        }
-        self.offset = offset;
+    pub(crate) fn in_log(self) -> LogPosition {
+        let SourcePosition { offset, epoch, epoch_start, newest_ms, gaps_end, .. } = self;
+        LogPosition { offset, epoch, epoch_start, newest_ms, gaps_end, last_record: None }
+    }
+
+    fn after(self, step: impl FnOnce(&mut LogPosition)) -> SourcePosition {
+        let mut log = self.in_log();
+        step(&mut log);
+        SourcePosition::new(&log, self.former)
     }
 }
 
 /// Returns the committed records from `from` on as batches, and the position after them. A batch exceeds `bytes_max` only if it has
 /// a single record.
 pub(crate) fn repack(
-    fetched: &PartitionData,
+    batches: FetchedBatches,
     from: SourcePosition,
     bytes_max: usize,
 ) -> Result<(Vec<OutgoingBatch>, SourcePosition), BatchError> {
-    let mut packer = BatchPacker {
-        position: from,
-        bytes_max,
-        aborts: AbortFilter::new(fetched),
-        open: None,
-        done: Vec::new(),
-    };
-    let mut rest = fetched.records.clone().unwrap_or_default();
-    while let Some(entry) = next_entry(&mut rest)? {
-        if legacy::is_legacy(&entry) {
-            packer.take_legacy(&entry)?;
-            continue;
-        }
-        let checked = BatchHeader::parse(&entry).and_then(|h| h.verify_crc(&entry).map(|()| h));
-        match checked {
-            Ok(header) => packer.take(&header, entry)?,
+    let mut packer = BatchPacker { position: from, bytes_max, open: None, done: Vec::new() };
+    for batch in batches {
+        match batch {
+            Ok(FetchedBatch::Batch { header, bytes, is_committed }) => {
+                packer.take(&header, bytes, is_committed)?
+            }
+            Ok(FetchedBatch::Legacy(bytes)) => packer.take_legacy(&bytes)?,
             // Return the batches before a damaged one. The next fetch begins with the damaged batch, and reports the error.
             Err(_) if packer.position != from => break,
             Err(error) => return Err(error),
@@ -120,7 +108,6 @@ pub(crate) fn repack(
 struct BatchPacker {
     position: SourcePosition,
     bytes_max: usize,
-    aborts: AbortFilter,
     open: Option<OpenBatch>,
     done: Vec<OutgoingBatch>,
 }
@@ -137,17 +124,17 @@ type LooseRecord<'a> = (i64, i64, Option<&'a [u8]>, Option<&'a [u8]>);
 type LooseHeader<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl BatchPacker {
-    fn take(&mut self, header: &BatchHeader, batch: Bytes) -> Result<(), BatchError> {
+    fn take(
+        &mut self,
+        header: &BatchHeader,
+        batch: Bytes,
+        is_committed: bool,
+    ) -> Result<(), BatchError> {
         if header.last_offset() < self.position.offset {
             return Ok(());
         }
-        let mut after = self.position;
-        if i64::from(header.records_count) != header.next_offset() - after.offset {
-            after.gaps_end = header.next_offset();
-        }
-        after.newest_ms = after.newest_ms.max(header.max_timestamp);
-        after.advance(header.next_offset(), header.partition_leader_epoch);
-        if self.aborts.is_committed_data(header, &batch)? {
+        let after = self.position.after(|log| log.advance(header, header.next_offset()));
+        if is_committed {
             self.copy(header, batch, after)?;
         }
         self.position = after;
@@ -193,9 +180,7 @@ impl BatchPacker {
     fn take_legacy(&mut self, entry: &Bytes) -> Result<(), BatchError> {
         for one in legacy::messages(entry, UNPACKED_BYTES_MAX)? {
             let record = (one.offset, one.timestamp, one.key.as_deref(), one.value.as_deref());
-            let mut after = self.position;
-            after.advance(after.offset.max(one.offset.saturating_add(1)), -1);
-            after.gaps_end = after.offset;
+            let after = self.position.after(|log| log.advance_past_legacy(one.offset));
             self.push((one.compression, after), record, &[]);
             self.position = after;
         }

@@ -66,6 +66,11 @@ pub(crate) fn take_slice(waiting: &mut VecDeque<Parcel>, bytes_max: usize) -> Ve
 }
 
 impl CopyRoute {
+    /// The epoch of the source's leader, or -1.
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.leader.map_or(-1, |(_, epoch)| epoch)
+    }
+
     /// Names the position in the state topic. A topic that is created again has another id, so it gets a new position.
     pub(crate) fn key(&self) -> String {
         position_key(&self.target.topic, self.target.partition, self.source_id)

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::copying::committed::UNPACKED_BYTES_MAX;
 use ottla_client::copying::description::{POLICY, TOPICS, describe};
 use ottla_client::copying::schemas::NamedSchema;
 use ottla_client::copying::walk::{RecordWalk, offset};
+use ottla_client::cursor::UNPACKED_BYTES_MAX;
 use ottla_client::{Client, Error, Isolation, Lane, OffsetSpec, Result, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::messages::MetadataRequest;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::copying::committed::committed_records;
 use ottla_client::copying::walk::{fetch, leader, offset};
+use ottla_client::cursor::committed_records;
 use ottla_client::{Client, Error, Isolation, Lane, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;

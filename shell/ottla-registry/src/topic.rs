@@ -5,16 +5,19 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::{Client, CoordinatorKind, Error, Lane, Result, Target};
+use ottla_client::cursor::FetchPoint;
+use ottla_client::fetching::{FetchPlan, PartitionFetch};
+use ottla_client::{
+    Client, CoordinatorKind, Error, Isolation, Lane, Result, Target, TopicPartition,
+};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{
-    CreateTopicsRequest, DescribeConfigsRequest, DescribeGroupsRequest, FetchRequest,
-    ListOffsetsRequest, ProduceRequest,
+    CreateTopicsRequest, DescribeConfigsRequest, DescribeGroupsRequest, ListOffsetsRequest,
+    ProduceRequest,
 };
 use ottla_protocol::{ErrorCode, Request, Str, Uuid};
 
@@ -95,17 +98,19 @@ impl<E: Env> SchemaTopic for TopicByClient<E> {
 
     fn fetch(&self, fetch_offset: i64) -> Asking<'_, Result<Bytes>> {
         self.attempt(async move {
-            let (leader, current_leader_epoch) = self.leader()?;
-            let partitions = vec![FetchPartition {
-                fetch_offset,
-                current_leader_epoch,
-                partition_max_bytes: FETCH_BYTES,
-                ..Default::default()
-            }];
-            let topic = self.options.topic.clone();
-            let topics = vec![FetchTopic { topic, partitions, ..Default::default() }];
-            let request = FetchRequest { max_bytes: FETCH_BYTES, topics, ..Default::default() };
-            let response = self.call(leader, &request).await?;
+            let (leader, leader_epoch) = self.leader()?;
+            let wanted = PartitionFetch {
+                partition: TopicPartition::new(self.options.topic.clone(), 0),
+                topic_id: Uuid::ZERO,
+                leader_epoch,
+                point: FetchPoint::at(fetch_offset),
+                max_bytes: FETCH_BYTES,
+            };
+            let plan = FetchPlan {
+                isolation: Isolation::ReadUncommitted,
+                ..FetchPlan::new(vec![wanted], FETCH_BYTES)
+            };
+            let response = self.call(leader, &plan.request()).await?;
             self.check(response.error_code, "read", None)?;
             let answer = only(response.responses.into_iter().flat_map(|topic| topic.partitions))?;
             self.check(answer.error_code, "read", None)?;

@@ -99,7 +99,7 @@ fn compaction_retention_and_new_replicas_are_no_divergence() {
                 0 => history.compact(),
                 1 => {
                     history.last_epoch += 1;
-                    history.log.copy_to_new_leader(history.last_epoch);
+                    history.log.copy_to_new_leader(history.last_epoch, history.random.chance(50));
                 }
                 _ => history.ordinary_event(),
             }
@@ -112,7 +112,8 @@ fn compaction_retention_and_new_replicas_are_no_divergence() {
 #[test]
 fn after_unclean_elections_the_reader_has_exactly_the_leaders_records() {
     let mut divergences = 0;
-    for seed in 0..SEEDS {
+    // With the last seed, the leader changes while the cursor confirms a divergence.
+    for seed in (0..SEEDS).chain([37557]) {
         let mut history = History::new(seed, CursorOptions::default());
         let mut replica = history.log.clone();
         for _ in 0..100 {
@@ -134,6 +135,24 @@ fn after_unclean_elections_the_reader_has_exactly_the_leaders_records() {
         divergences += history.reader.divergences.len() as u64;
     }
     assert!(divergences > SEEDS, "{divergences}");
+}
+
+#[test]
+fn compaction_hides_no_new_record_after_a_truncation() {
+    for seed in 0..SEEDS {
+        let mut history = History::new(seed, CursorOptions::default());
+        for _ in 0..100 {
+            match history.random.below(20) {
+                0 => history.compact(),
+                1 => {
+                    history.truncate();
+                    history.elect();
+                }
+                _ => history.ordinary_event(),
+            }
+        }
+        history.finish(seed, false);
+    }
 }
 
 #[test]

@@ -70,11 +70,18 @@ impl ModelLog {
         }
     }
 
-    /// Replaces the leader by a new copy, which knows only the epochs of the batches that are left.
-    pub(crate) fn copy_to_new_leader(&mut self, epoch: i32) {
+    /// Replaces the leader by a new copy, which knows only the epochs of the batches that are left. With `begins_early`, an epoch begins
+    /// at the end of the previous batch, and not at its own first batch.
+    pub(crate) fn copy_to_new_leader(&mut self, epoch: i32, begins_early: bool) {
         self.epochs.clear();
+        let mut end = self.start;
         for batch in &self.batches {
-            self.epochs.entry(batch.epoch).or_insert(batch.first);
+            self.epochs.entry(batch.epoch).or_insert(if begins_early {
+                end.min(batch.first)
+            } else {
+                batch.first
+            });
+            end = batch.last + 1;
         }
         self.elect(epoch);
     }

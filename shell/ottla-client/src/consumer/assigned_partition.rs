@@ -1,14 +1,18 @@
 //! Read position and fetched records of one assigned partition.
 
+use ottla_cursor::{CursorOptions, LogPosition, PartitionCursor};
 use ottla_env::MonoTime;
+use ottla_protocol::Uuid;
 
 use super::decode::FetchedRecords;
 use crate::offsets::OffsetSpec;
 
 /// One assigned partition.
 pub(super) struct AssignedPartition {
-    /// The offset after the last record handed out; `None` until it is found.
-    pub(super) position: Option<i64>,
+    /// It stands after the last record handed out; `None` until the position is found.
+    pub(super) cursor: Option<PartitionCursor>,
+    /// The id of the topic in which a leader has last accepted the position.
+    pub(super) topic_id: Option<Uuid>,
     /// How to find the position. `None`: by the group's committed offset, then by the consumer's `reset` setting.
     pub(super) spec: Option<OffsetSpec>,
     pub(super) fetched: Option<FetchedRecords>,
@@ -21,15 +25,14 @@ pub(super) struct AssignedPartition {
     pub(super) is_unreadable: bool,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
-    /// Leader epoch of the last record handed out.
-    pub(super) leader_epoch: i32,
     pub(super) committed: Option<i64>,
 }
 
 impl AssignedPartition {
     pub(super) fn new() -> AssignedPartition {
         AssignedPartition {
-            position: None,
+            cursor: None,
+            topic_id: None,
             spec: None,
             fetched: None,
             paused: false,
@@ -38,30 +41,32 @@ impl AssignedPartition {
             is_unreadable: false,
             high_watermark: -1,
             last_stable_offset: -1,
-            leader_epoch: -1,
             committed: None,
         }
     }
 
-    /// Continues at an offset. Drops records that were already fetched.
-    pub(super) fn seek(&mut self, offset: i64) {
-        self.is_unreadable &= self.position == Some(offset);
-        self.position = Some(offset);
-        self.spec = None;
-        self.fetched = None;
+    pub(super) fn offset(&self) -> Option<i64> {
+        self.cursor.as_ref().map(|cursor| cursor.position().offset)
+    }
+
+    /// Continues at a position. Drops records that were already fetched.
+    pub(super) fn seek(&mut self, position: LogPosition) {
+        let is_unreadable = self.is_unreadable && self.offset() == Some(position.offset);
+        self.rewind();
+        self.is_unreadable = is_unreadable;
+        self.cursor = Some(PartitionCursor::new(position, CURSOR_OPTIONS));
     }
 
     /// Forgets the position. The next poll finds it by `spec`.
     pub(super) fn reset(&mut self, spec: OffsetSpec) {
-        self.position = None;
+        self.rewind();
         self.spec = Some(spec);
-        self.fetched = None;
-        self.is_unreadable = false;
     }
 
     /// Forgets the position. The next poll finds it by the group's committed offset.
     pub(super) fn rewind(&mut self) {
-        self.position = None;
+        self.cursor = None;
+        self.topic_id = None;
         self.spec = None;
         self.fetched = None;
         self.is_unreadable = false;
@@ -72,14 +77,12 @@ impl AssignedPartition {
         self.fetched.is_some() && !self.paused
     }
 
-    /// Whether a fetch is due now, or will be once a poll has returned the buffered records.
+    /// Whether a request is due now, or will be once a poll has returned the buffered records.
     pub(super) fn needs_leader(&self, now: MonoTime) -> bool {
-        self.position.is_some() && !self.in_flight && !self.paused && self.not_before <= now
-    }
-
-    /// The offset to fetch from, if a fetch is due.
-    pub(super) fn due_offset(&self, now: MonoTime) -> Option<i64> {
-        let idle = !self.in_flight && !self.paused && self.fetched.is_none();
-        self.position.filter(|_| idle && self.not_before <= now)
+        self.cursor.is_some() && !self.in_flight && !self.paused && self.not_before <= now
     }
 }
+
+/// The cluster fences a leader that has been replaced after 9 s by default.
+const CURSOR_OPTIONS: CursorOptions =
+    CursorOptions { compares_time: false, doubt_ms: 0, old_leader_doubt_ms: 30_000 };

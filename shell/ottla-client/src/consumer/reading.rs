@@ -1,21 +1,20 @@
-//! The steps of a consumer's poll: it updates the group membership, commits, finds start positions, handles fetch responses,
-//! returns records and starts new fetches.
+//! The steps of a consumer's poll: it updates the group membership, commits, finds start positions, and returns records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_cursor::LogPosition;
 use ottla_env::{Env, MonoTime};
-use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::coordinated::MemberEvent;
-use super::decode::{BatchOpener, FetchedRecords, open_batch};
+use super::decode::{BatchOpener, open_batch};
 use super::group_protocol::GroupMembership;
 use super::membership::MembershipStep;
 use super::{ConsumedRecord, Consumer, fetch};
 use crate::assignor::Assignor;
 use crate::error::{Error, Result};
-use crate::offsets::{self, Committed, CommittedReader, Isolation, OffsetSpec};
+use crate::offsets::{self, Committed, CommittedReader, OffsetSpec};
 use crate::topic_partition::TopicPartition;
 
 impl<E: Env> Consumer<E> {
@@ -76,7 +75,8 @@ impl<E: Env> Consumer<E> {
         while let Ok(answer) = self.answers.try_recv() {
             self.take_answer(answer)?;
         }
-        self.refresh_leaders().await
+        self.refresh_leaders().await?;
+        self.locate_positions().await
     }
 
     async fn wait_for_news(&mut self, deadline: MonoTime) -> Result<()> {
@@ -189,7 +189,7 @@ impl<E: Env> Consumer<E> {
     async fn find_positions(&mut self) -> Result<()> {
         let now = self.client.env().now();
         let open = |(_, state): &(&TopicPartition, &super::AssignedPartition)| {
-            state.position.is_none() && state.not_before <= now
+            state.cursor.is_none() && state.not_before <= now
         };
         let mut missing: Vec<TopicPartition> =
             self.assigned.iter().filter(open).map(|(partition, _)| partition.clone()).collect();
@@ -211,7 +211,7 @@ impl<E: Env> Consumer<E> {
                     }
                 }
             }
-            missing.retain(|partition| self.assigned[partition].position.is_none());
+            missing.retain(|partition| self.assigned[partition].cursor.is_none());
         }
         let mut wanted = Vec::with_capacity(missing.len());
         for partition in missing {
@@ -224,7 +224,7 @@ impl<E: Env> Consumer<E> {
     fn continue_at(&mut self, found: BTreeMap<TopicPartition, Committed>) {
         for (partition, committed) in found {
             if let Some(state) = self.assigned.get_mut(&partition) {
-                state.seek(committed.offset);
+                state.seek(LogPosition::with_epoch(committed.offset, committed.leader_epoch));
                 state.committed = Some(committed.offset);
             }
         }
@@ -277,95 +277,10 @@ impl<E: Env> Consumer<E> {
             if found.offset < 0 {
                 state.reset(OffsetSpec::Latest)
             } else {
-                state.seek(found.offset)
+                state.seek(LogPosition::at(found.offset))
             }
         }
         Ok(())
-    }
-
-    fn take_answer(&mut self, answer: fetch::FetchResult) -> Result<()> {
-        self.fetching.remove(&answer.leader);
-        for partition in answer.requested.keys() {
-            if let Some(state) = self.assigned.get_mut(partition) {
-                state.in_flight = false;
-            }
-        }
-        let checked = answer.outcome.and_then(|response| {
-            Error::check(response.error_code, || "fetch".to_owned(), None).map(|()| response)
-        });
-        let response = match checked {
-            Ok(response) => response,
-            Err(error) if error.is_retriable() => {
-                answer.requested.keys().for_each(|partition| self.try_later(partition));
-                return Ok(());
-            }
-            Err(error) => return Err(error),
-        };
-        for topic in response.responses {
-            for data in topic.partitions {
-                let partition = TopicPartition::new(topic.topic.clone(), data.partition_index);
-                if let Some(requested) = answer.requested.get(&partition) {
-                    self.take_partition(&partition, *requested, data)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn take_partition(
-        &mut self,
-        partition: &TopicPartition,
-        requested: i64,
-        data: PartitionData,
-    ) -> Result<()> {
-        let Some(state) = self.assigned.get_mut(partition) else { return Ok(()) };
-        // The position has changed since the request was sent, so this response is outdated.
-        if state.position != Some(requested) {
-            return Ok(());
-        }
-        let error = Error::answer(data.error_code, format!("fetch {partition}"), None);
-        match ErrorCode::from_code_or_unknown(data.error_code) {
-            ErrorCode::None => {}
-            ErrorCode::OffsetOutOfRange => match self.options.reset {
-                Some(spec) => {
-                    let text = "offset is out of range: continuing at the reset position";
-                    tracing::warn!(%partition, offset = requested, "{text}");
-                    state.reset(spec);
-                    return Ok(());
-                }
-                None => return Err(error),
-            },
-            code if error.is_retriable() => {
-                state.is_unreadable |= code == ErrorCode::KafkaStorageError;
-                self.try_later(partition);
-                return Ok(());
-            }
-            _ => return Err(error),
-        }
-        state.high_watermark = data.high_watermark;
-        state.last_stable_offset = data.last_stable_offset;
-        let bytes = data.records.unwrap_or_default();
-        state.is_unreadable &= bytes.is_empty() && requested < data.last_stable_offset;
-        if !bytes.is_empty() {
-            let aborted = match self.options.isolation {
-                Isolation::ReadCommitted => data.aborted_transactions.unwrap_or_default(),
-                Isolation::ReadUncommitted => Vec::new(),
-            };
-            let aborted = aborted.iter().map(|a| (a.first_offset, a.producer_id)).collect();
-            let topic = partition.topic.clone();
-            state.fetched =
-                Some(FetchedRecords::new(topic, partition.partition, &bytes, requested, aborted));
-        }
-        Ok(())
-    }
-
-    /// The leader has moved or failed: requests the metadata again, and fetches the partition a little later.
-    fn try_later(&mut self, partition: &TopicPartition) {
-        let at = self.client.env().now() + self.client.options().retry_backoff;
-        self.client.forget(&partition.topic);
-        if let Some(state) = self.assigned.get_mut(partition) {
-            state.not_before = at;
-        }
     }
 
     /// Takes records from the fetched batches, beginning after the partition at which the last poll stopped.
@@ -379,21 +294,25 @@ impl<E: Env> Consumer<E> {
             let key = &keys[(first + at) % keys.len()];
             let limit = self.options.poll_records_max;
             let Some(state) = self.assigned.get_mut(key) else { continue };
-            let Some(fetched) = state.fetched.as_mut().filter(|_| !state.paused) else {
+            let (Some(fetched), Some(cursor), false) =
+                (&mut state.fetched, &mut state.cursor, state.paused)
+            else {
                 continue;
             };
             while records.len() < limit {
-                let next = match fetched.next_record_by(open) {
+                let next = match fetched.next_record(cursor, open) {
                     Ok(next) => next,
                     // Records before the damaged batch are returned first.
-                    Err(_) if !records.is_empty() => return Ok(records),
-                    Err(error) => {
-                        let at = fetched.position;
+                    Err(_) if !records.is_empty() => {
                         state.fetched = None;
-                        return Err(damaged(key, at, &error));
+                        return Ok(records);
+                    }
+                    Err(error) => {
+                        let at = cursor.position().offset;
+                        state.fetched = None;
+                        return Err(fetch::damaged(key, at, &error));
                     }
                 };
-                state.position = Some(fetched.position);
                 let Some(record) = next else {
                     match fetched.is_postponed() {
                         true => postponed = postponed.or(Some(first + at)),
@@ -401,7 +320,6 @@ impl<E: Env> Consumer<E> {
                     }
                     break;
                 };
-                state.leader_epoch = record.leader_epoch;
                 records.push(record);
             }
             if records.len() >= limit {
@@ -440,55 +358,6 @@ impl<E: Env> Consumer<E> {
         if error.is_retriable() { Ok(()) } else { Err(error) }
     }
 
-    /// Sends a fetch to each leader that has none in progress.
-    fn start_fetches(&mut self) {
-        let now = self.client.env().now();
-        let mut wanted: BTreeMap<TopicPartition, i64> = BTreeMap::new();
-        for (partition, state) in &self.assigned {
-            wanted.extend(state.due_offset(now).map(|offset| (partition.clone(), offset)));
-        }
-        if wanted.is_empty() {
-            return;
-        }
-        // The cached metadata is good enough: if a leader has moved, the fetch response says so.
-        let cluster = self.client.cluster();
-        let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, i64>> = BTreeMap::new();
-        for (partition, offset) in wanted {
-            match cluster.leader(&partition.topic, partition.partition) {
-                Some((leader, _)) => {
-                    by_leader.entry(leader).or_default().insert(partition, offset);
-                }
-                None => self.try_later(&partition),
-            }
-        }
-        // Partitions that still have buffered records are left out of this fetch. They will need a fetch soon, so this one must not
-        // wait at the broker.
-        let held = self.assigned.iter().filter(|(_, state)| state.holds_records());
-        let leader_of = |partition: &TopicPartition| {
-            cluster.leader(&partition.topic, partition.partition).map(|(leader, _)| leader)
-        };
-        let soon: BTreeSet<i32> = held.filter_map(|(partition, _)| leader_of(partition)).collect();
-        for (leader, requested) in by_leader {
-            if !self.fetching.insert(leader) {
-                continue;
-            }
-            let max_wait = match soon.contains(&leader) {
-                true => Duration::ZERO,
-                false => self.options.fetch_max_wait,
-            };
-            for partition in requested.keys() {
-                if let Some(state) = self.assigned.get_mut(partition) {
-                    state.in_flight = true;
-                }
-            }
-            let answers = self.answer_sender.clone();
-            let client = &self.client;
-            let lane = self.fetch_lane;
-            let options = &self.options;
-            fetch::spawn(client, lane, options, (leader, max_wait), requested, answers);
-        }
-    }
-
     /// The time of the next step if nothing happens before.
     fn wait_until(&self, deadline: MonoTime) -> MonoTime {
         let now = self.client.env().now();
@@ -514,11 +383,4 @@ fn no_position(partition: &TopicPartition) -> Error {
         "the group has no committed offset for {partition}, and no reset position is set: \
          choose earliest or latest"
     ))
-}
-
-fn damaged(partition: &TopicPartition, offset: i64, error: &dyn std::fmt::Display) -> Error {
-    Error::Protocol {
-        address: format!("the leader of {partition}"),
-        reason: format!("the batch at offset {offset} cannot be read: {error}"),
-    }
 }

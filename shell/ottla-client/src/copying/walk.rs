@@ -7,17 +7,17 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_cursor::{FetchPoint, committed_records};
 use ottla_env::Env;
-use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
 use ottla_protocol::records::Record;
+use ottla_protocol::{ErrorCode, Uuid};
 
-use super::committed::committed_records;
 use crate::admin::Admin;
 use crate::client::{Client, Lane, Target};
 use crate::error::{Error, Result};
+use crate::fetching::{FetchPlan, PartitionFetch};
 use crate::offsets::{Isolation, OffsetSpec};
 use crate::topic_partition::TopicPartition;
 
@@ -146,72 +146,22 @@ pub async fn fetch<E: Env>(
     fetch_offset: i64,
     max_bytes: i32,
 ) -> Result<PartitionData> {
-    let partitions = vec![FetchPartition {
-        partition: of.partition,
-        fetch_offset,
-        partition_max_bytes: max_bytes,
-        ..Default::default()
-    }];
-    let request = FetchRequest {
-        max_wait_ms: 200,
-        min_bytes: 1,
+    let wanted = PartitionFetch {
+        partition: of.clone(),
+        topic_id: Uuid::ZERO,
+        leader_epoch: -1,
+        point: FetchPoint::at(fetch_offset),
         max_bytes,
-        isolation_level: 1,
-        topics: vec![FetchTopic { topic: of.topic.clone(), partitions, ..Default::default() }],
-        ..Default::default()
     };
+    let plan = FetchPlan { max_wait: RETRY_PAUSE, ..FetchPlan::new(vec![wanted], max_bytes) };
     let doing = || format!("read {of}");
     let answered = async {
         let to = (leader(client, of).await?, WALK_LANE);
-        let response = fetch_unthrottled(client, to, false, &request).await?;
-        let answer = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        Error::check(response.error_code, doing, None)?;
+        let answer = client.fetch_unthrottled(to, &plan).await?.pop().flatten();
         let answer = answer.ok_or_else(|| Error::answer(-1, doing(), None))?;
         Error::check(answer.error_code, doing, None).map(|()| answer)
     };
     answered.await.inspect_err(|_| client.forget(&of.topic))
-}
-
-/// Sends a fetch, and repeats it while the broker throttles this client.
-///
-/// A broker sends a client that exceeds its quota a response without any partition, and the throttle time in it may be rounded to
-/// zero. Such a response means "wait", and is not a failure. Otherwise no mirror or backup could finish in a cluster that has
-/// quotas.
-pub async fn fetch_unthrottled<E: Env>(
-    client: &Client<E>,
-    to: (Target, Lane),
-    by_id: bool,
-    request: &FetchRequest,
-) -> Result<FetchResponse> {
-    fetch_unthrottled_by_version(client, to, by_id, |_| request.clone()).await
-}
-
-/// Like [`fetch_unthrottled`], for a request that depends on the version.
-pub async fn fetch_unthrottled_by_version<E: Env>(
-    client: &Client<E>,
-    to: (Target, Lane),
-    by_id: bool,
-    request: impl Fn(i16) -> FetchRequest,
-) -> Result<FetchResponse> {
-    let env = client.env();
-    let deadline = env.now() + THROTTLED_MAX;
-    while env.now() < deadline {
-        let response = client.call_on_slow_link(to, by_id, &request).await?;
-        let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
-        let has_partition = response.responses.iter().any(|topic| !topic.partitions.is_empty());
-        if has_partition || response.error_code != 0 {
-            // Wait for the throttle time, because the broker reads no request from this connection until then (KIP-219).
-            if !throttle.is_zero() {
-                env.sleep(throttle.min(THROTTLED_MAX)).await;
-            }
-            return Ok(response);
-        }
-        env.sleep(throttle.clamp(THROTTLE_PAUSE_MIN, THROTTLED_MAX)).await;
-    }
-    Err(Error::Timeout {
-        doing: "a fetch that the broker throttles".to_owned(),
-        after: THROTTLED_MAX,
-    })
 }
 
 /// Tells one connection from each later one to the same broker. While it stays the same, the broker has not restarted.
@@ -318,6 +268,3 @@ const WALK_BYTES_MIN: i32 = 32 << 10;
 const WALK_BYTES_MAX: i32 = 1 << 20;
 pub const MARKERS_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-const THROTTLE_PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The time limit for repeating a throttled fetch. It is enough for a batch of 1 MB at a quota of 1 kB per second.
-const THROTTLED_MAX: Duration = Duration::from_secs(20 * 60);

@@ -1,6 +1,7 @@
 //! Picks the acquired records out of a ShareFetch response. The response has whole batches, which may also contain records that
 //! were not acquired for this member.
 
+use ottla_cursor::{FetchedBatches, LogPosition, PartitionCursor};
 use ottla_protocol::Str;
 use ottla_protocol::messages::share_fetch_response::PartitionData;
 use ottla_protocol::records::BatchError;
@@ -32,7 +33,8 @@ pub(super) fn pick(
     let Some(first) = ranges.first().map(|range| range.first_offset) else { return picked };
     let bytes = answer.records.clone().unwrap_or_default();
     let mut fetched =
-        FetchedRecords::new(topic.clone(), origin.partition.1, &bytes, first, Vec::new());
+        FetchedRecords::new(topic.clone(), origin.partition.1, FetchedBatches::new(bytes, &[]));
+    let mut cursor = PartitionCursor::new(LogPosition::at(first), Default::default());
     let mut ahead = None;
     for range in ranges {
         let mut unseen = |first, last, code| {
@@ -44,7 +46,7 @@ pub(super) fn pick(
         while next <= range.last_offset {
             if ahead.is_none() && picked.fault.is_none() && *bytes_left > 0 {
                 ahead = fetched
-                    .next_record_by(open)
+                    .next_record(&mut cursor, open)
                     .map_err(|error| picked.fault = Some(error))
                     .ok()
                     .flatten();
@@ -67,7 +69,7 @@ pub(super) fn pick(
             }
         }
         // Acknowledging an offset as a gap is final, so it needs proof that the offset has no record.
-        let proven = fetched.position.max(next).min(range.last_offset.saturating_add(1));
+        let proven = cursor.position().offset.max(next).min(range.last_offset.saturating_add(1));
         unseen(next, proven - 1, GAP);
         unseen(proven, range.last_offset, ShareAck::Release as i8);
     }

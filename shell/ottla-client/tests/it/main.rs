@@ -11,6 +11,7 @@ mod share;
 mod stuck;
 mod surveys;
 mod transactions;
+mod truncation;
 mod waits;
 mod walk;
 mod world;

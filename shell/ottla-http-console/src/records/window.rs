@@ -8,11 +8,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_client::cursor::AbortFilter;
 use ottla_console::pages::records::TransactionMark;
 use ottla_http::error::HttpError;
 use ottla_http::memory::{HttpMemory, USUAL_BYTES_MAX};
 use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::records::control::{ControlRecord, first_of};
 use ottla_protocol::records::{
     BATCH_HEADER_SIZE, BatchError, BatchHeader, Compression, RecordRef, RecordRefs, TimestampType,
     batches, decompress,
@@ -163,7 +163,8 @@ impl PartitionScan {
     ) -> Result<ScanWindow, ScanError> {
         let (asked, _) = self.next_read(rules.is_backward);
         let mut read = ScanWindow { begin: asked, next: asked, ..ScanWindow::default() };
-        let mut aborted = AbortedProducers::of(answer);
+        let mut aborted =
+            AbortFilter::new(answer.aborted_transactions.as_deref().unwrap_or_default());
         for batch in batches(answer.records.as_ref().unwrap_or(&Bytes::new())) {
             let (header, bytes) = match batch {
                 // A broker cuts a fetch response at its byte limit, so the last batch may be incomplete.
@@ -179,7 +180,12 @@ impl PartitionScan {
                 read.begin = header.base_offset.clamp(self.unread.start, asked);
             }
             (read.next, read.bytes) = (header.next_offset(), read.bytes + bytes.len());
-            let mark = aborted.mark(&header, &bytes);
+            let is_pending =
+                header.is_transactional() && header.base_offset >= answer.last_stable_offset;
+            let mark = match aborted.is_aborted(&header, &bytes) {
+                Ok(true) => Some(TransactionMark::Aborted),
+                _ => is_pending.then_some(TransactionMark::Pending),
+            };
             let is_shown = mark != Some(TransactionMark::Aborted) || rules.shows_aborted;
             if is_shown && !header.is_control() && header.base_offset < self.unread.end {
                 read.filter_batch(
@@ -317,47 +323,6 @@ fn unpack(codec: Compression, packed: &[u8], memory: &Arc<HttpMemory>) -> Result
                 drop(room);
                 return Ok(memory.hold_if_large(body.len()).map_err(ScanError::Limit)?.with(body));
             }
-        }
-    }
-}
-
-/// Tracks the aborted transactions that a leader has listed in one fetch response.
-struct AbortedProducers {
-    /// The first offset and the producer id of each aborted transaction that has not been reached yet. The earliest is last.
-    later: Vec<(i64, i64)>,
-    current: BTreeSet<i64>,
-    last_stable_offset: i64,
-}
-
-impl AbortedProducers {
-    fn of(answer: &PartitionData) -> AbortedProducers {
-        let all = answer.aborted_transactions.iter().flatten();
-        let mut later: Vec<_> = all.map(|one| (one.first_offset, one.producer_id)).collect();
-        later.sort_unstable_by(|one, other| other.cmp(one));
-        AbortedProducers {
-            later,
-            current: BTreeSet::new(),
-            last_stable_offset: answer.last_stable_offset,
-        }
-    }
-
-    /// Says whether a batch is aborted or its outcome is still unknown, and returns `None` otherwise. It must be called for all
-    /// batches in order.
-    fn mark(&mut self, header: &BatchHeader, batch: &Bytes) -> Option<TransactionMark> {
-        while let Some((_, producer)) =
-            self.later.pop_if(|(first, _)| *first <= header.last_offset())
-        {
-            self.current.insert(producer);
-        }
-        if header.is_control()
-            && matches!(first_of(header, batch), Ok(Some(ControlRecord::Abort(_))))
-        {
-            self.current.remove(&header.producer_id);
-        }
-        match header.is_transactional() {
-            true if self.current.contains(&header.producer_id) => Some(TransactionMark::Aborted),
-            true if header.base_offset >= self.last_stable_offset => Some(TransactionMark::Pending),
-            _ => None,
         }
     }
 }

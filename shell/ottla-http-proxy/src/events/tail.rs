@@ -220,7 +220,7 @@ impl TailReader {
                 added.try_for_each(|partition| consumer.seek(&partition, 0))?;
                 self.topic.partitions = count;
             }
-            leaders.redirect(&node, &client, &mut consumer)?;
+            leaders.redirect(&node, &client, &mut consumer);
             let events = source.next(&mut consumer, POLL_MAX).await?;
             let now = node.env.now();
             let streams = self.wake.receiver_count();

@@ -121,9 +121,7 @@ impl Loader<'_> {
                 self.partitions.clear();
             }
             self.assign_new_partitions().map_err(interruption_of)?;
-            self.leaders
-                .redirect(self.node, &self.client, &mut self.consumer)
-                .map_err(interruption_of)?;
+            self.leaders.redirect(self.node, &self.client, &mut self.consumer);
             if self.decoder.has_new_schema().await {
                 return Err(Interruption::Reload(
                     "the registry has got a schema of its keys".to_owned(),

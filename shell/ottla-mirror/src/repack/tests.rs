@@ -1,6 +1,6 @@
 //! Tests of turning fetched batches into batches for the target.
 
-use ottla_protocol::messages::fetch_response::AbortedTransaction;
+use ottla_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use ottla_protocol::records::{Record, control, crc32};
 
 use super::*;
@@ -20,6 +20,14 @@ fn batch(options: BatchOptions, offsets: &[i64], size: usize) -> Bytes {
 
 fn fetched(batches: &[Bytes]) -> PartitionData {
     PartitionData { records: Some(batches.concat().into()), ..Default::default() }
+}
+
+fn repacked(
+    answer: &PartitionData,
+    from: SourcePosition,
+    bytes_max: usize,
+) -> Result<(Vec<OutgoingBatch>, SourcePosition), BatchError> {
+    repack(FetchedBatches::of(answer), from, bytes_max)
 }
 
 /// The records as a consumer of the target gets them, with the source offsets that the runs give them.
@@ -46,7 +54,7 @@ fn a_usual_batch_is_passed_on_and_a_cut_one_waits() {
     let whole = batch(BatchOptions { leader_epoch: 3, ..Default::default() }, &[5, 6], 9000);
     let cut = batch(BatchOptions::default(), &[7], 9000).slice(..100);
     let (out, next) =
-        repack(&fetched(&[whole.clone(), cut]), SourcePosition::at(5), 1 << 20).unwrap();
+        repacked(&fetched(&[whole.clone(), cut]), SourcePosition::at(5), 1 << 20).unwrap();
     assert_eq!(out.iter().map(|one| &one.bytes).collect::<Vec<_>>(), [&whole]);
     assert_eq!(
         next,
@@ -79,7 +87,7 @@ fn records_stay_the_same_in_batches_that_must_be_rebuilt() {
             batch(plain.clone(), &[13], 1),
             batch(plain, &Vec::from_iter(14..40), 5000),
         ];
-        let (out, next) = repack(&fetched(&source), SourcePosition::at(1), 20_000).unwrap();
+        let (out, next) = repacked(&fetched(&source), SourcePosition::at(1), 20_000).unwrap();
         assert_eq!(read(&out), originals(&source)[1..], "{compression:?}");
         assert!(out.iter().all(|one| one.bytes.len() <= 20_000));
         assert_eq!((next.offset, next.gaps_end), (40, 9));
@@ -99,7 +107,7 @@ fn only_the_aborted_transaction_of_a_producer_is_left_out() {
     let source = [batch(of(0), &[0, 1], 1), marker(2, false), kept.clone(), marker(4, true)];
     let aborted = AbortedTransaction { producer_id: 9, first_offset: 0, ..Default::default() };
     let answer = PartitionData { aborted_transactions: Some(vec![aborted]), ..fetched(&source) };
-    let (out, next) = repack(&answer, SourcePosition::at(0), 1 << 20).unwrap();
+    let (out, next) = repacked(&answer, SourcePosition::at(0), 1 << 20).unwrap();
     assert_eq!((read(&out), next.offset), (originals(&[kept]), 5));
 }
 
@@ -108,7 +116,8 @@ fn a_message_of_the_old_format_becomes_a_record() {
     let body = [&[1, 0][..], &55_i64.to_be_bytes(), &[255; 4], &[0, 0, 0, 1], b"v"].concat();
     let length = i32::try_from(body.len() + 4).unwrap().to_be_bytes();
     let message = [&4_i64.to_be_bytes()[..], &length, &crc32(&body).to_be_bytes(), &body].concat();
-    let (out, next) = repack(&fetched(&[message.into()]), SourcePosition::at(0), 1 << 20).unwrap();
+    let (out, next) =
+        repacked(&fetched(&[message.into()]), SourcePosition::at(0), 1 << 20).unwrap();
     let record = Record {
         offset: 4,
         timestamp: 55,
@@ -125,8 +134,8 @@ fn a_damaged_batch_gets_no_new_checksum() {
     let mut bad = batch(BatchOptions::default(), &[1], 9000).to_vec();
     bad[500] ^= 1;
     let source = [good, bad.into()];
-    let (out, next) = repack(&fetched(&source), SourcePosition::at(0), 1 << 20).unwrap();
+    let (out, next) = repacked(&fetched(&source), SourcePosition::at(0), 1 << 20).unwrap();
     assert_eq!((out.len(), next.offset), (1, 1));
-    let error = repack(&fetched(&source[1..]), next, 1 << 20).unwrap_err();
+    let error = repacked(&fetched(&source[1..]), next, 1 << 20).unwrap_err();
     assert!(matches!(error, BatchError::CrcMismatch { .. }));
 }

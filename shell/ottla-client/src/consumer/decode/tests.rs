@@ -1,5 +1,7 @@
 //! Positions, gaps and aborted transactions in fetched records.
 
+use ottla_cursor::LogPosition;
+use ottla_protocol::messages::fetch_response::AbortedTransaction;
 use ottla_protocol::records::control::end_transaction;
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use proptest::prelude::*;
@@ -66,12 +68,19 @@ impl Log {
 
     fn read(&self, from: i64, aborted: Vec<(i64, i64)>) -> (Vec<i64>, i64) {
         let bytes = Bytes::copy_from_slice(&self.bytes);
-        let mut fetched = FetchedRecords::new(Str::from("t"), 0, &bytes, from, aborted);
+        let aborted = aborted.into_iter().map(|(first_offset, producer_id)| AbortedTransaction {
+            first_offset,
+            producer_id,
+            ..Default::default()
+        });
+        let batches = FetchedBatches::new(bytes, &Vec::from_iter(aborted));
+        let mut fetched = FetchedRecords::new(Str::from("t"), 0, batches);
+        let mut cursor = PartitionCursor::new(LogPosition::at(from), Default::default());
         let mut offsets = Vec::new();
-        while let Some(record) = fetched.next_record().unwrap() {
+        while let Some(record) = fetched.next_record(&mut cursor, &mut open_batch).unwrap() {
             offsets.push(record.offset);
         }
-        (offsets, fetched.position)
+        (offsets, cursor.position().offset)
     }
 }
 
@@ -125,6 +134,9 @@ fn a_damaged_batch_is_an_error() {
     let mut log = Log::default();
     log.data(None, 1, 0);
     *log.bytes.last_mut().unwrap() ^= 1;
-    let mut fetched = FetchedRecords::new(Str::from("t"), 0, &log.bytes.into(), 0, Vec::new());
-    assert!(matches!(fetched.next_record(), Err(BatchError::CrcMismatch { .. })));
+    let mut fetched =
+        FetchedRecords::new(Str::from("t"), 0, FetchedBatches::new(log.bytes.into(), &[]));
+    let mut cursor = PartitionCursor::new(LogPosition::at(0), Default::default());
+    let read = fetched.next_record(&mut cursor, &mut open_batch);
+    assert!(matches!(read, Err(BatchError::CrcMismatch { .. })));
 }

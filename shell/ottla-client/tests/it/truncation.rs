@@ -1,0 +1,103 @@
+//! Tests a consumer whose partition loses records that it has read.
+
+use std::time::Duration;
+
+use ottla_client::{
+    Admin, Consumer, ConsumerOptions, NewTopic, OffsetSpec, Producer, ProducerOptions,
+    ProducerRecord, Result, TopicPartition,
+};
+use ottla_env::Env;
+use ottla_env::sim::SimEnv;
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::world::{World, value};
+
+const UNCLEAN: &[(&str, &str)] =
+    &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
+
+async fn send(world: &World, word: &str, count: usize) {
+    let producer = Producer::new(world.client(), ProducerOptions::default()).unwrap();
+    for number in 0..count {
+        producer.send_and_wait(ProducerRecord::new("t", format!("{word}{number}"))).await.unwrap();
+    }
+}
+
+fn consumer(world: &World, reset: Option<OffsetSpec>) -> Consumer<SimEnv> {
+    let options = ConsumerOptions {
+        group: Some(Str::from("g")),
+        reset,
+        auto_commit: None,
+        ..Default::default()
+    };
+    let mut consumer = Consumer::new(world.client(), options);
+    consumer.assign([TopicPartition::new("t", 0)]);
+    consumer
+}
+
+/// All values that arrive until none has come for a while.
+async fn read(consumer: &mut Consumer<SimEnv>) -> Result<String> {
+    let mut values = Vec::new();
+    loop {
+        let records = consumer.poll(Duration::from_secs(40)).await?;
+        if records.is_empty() {
+            return Ok(values.join(" "));
+        }
+        values.extend(records.iter().map(value));
+    }
+}
+
+#[test]
+fn a_consumer_goes_on_where_the_logs_diverge() {
+    // The new log is shorter than the position, or has grown past it.
+    for (new_records, expected) in [(1, "new0"), (4, "new0 new1 new2 new3")] {
+        World::run_with(1, 3, UNCLEAN, async |world| {
+            let admin = Admin::new(world.client());
+            admin
+                .create_topic(
+                    &NewTopic { replication_factor: Some(2), ..NewTopic::new("t").partitions(1) },
+                    false,
+                )
+                .await
+                .unwrap();
+            let replicas =
+                admin.describe_topic(&"t".into()).await.unwrap().partitions[0].replicas.clone();
+            send(world, "both", 2).await;
+            let mut running = consumer(world, Some(OffsetSpec::Earliest));
+            assert_eq!(read(&mut running).await.unwrap(), "both0 both1");
+            world.kill(replicas[1]);
+            send(world, "lost", 2).await;
+            assert_eq!(read(&mut running).await.unwrap(), "lost0 lost1");
+            running.commit().await.unwrap();
+            world.env.sleep(Duration::from_secs(10)).await;
+            world.kill(replicas[0]);
+            world.restart(replicas[1]).await;
+            send(world, "new", new_records).await;
+
+            assert_eq!(read(&mut running).await.unwrap(), expected);
+            world.restart(replicas[0]).await;
+            // These two begin at the committed offset, which has the epoch of the lost records.
+            assert_eq!(
+                read(&mut consumer(world, Some(OffsetSpec::Latest))).await.unwrap(),
+                expected
+            );
+            let error = read(&mut consumer(world, None)).await.unwrap_err();
+            assert_eq!(error.code(), Some(ErrorCode::OffsetOutOfRange));
+            assert!(error.to_string().contains("offsets 2 to 3"), "{error}");
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_is_created_again_is_read_from_its_beginning() {
+    World::run(1, 1, async |world| {
+        world.create_topic("t", 1).await;
+        let mut consumer = consumer(world, Some(OffsetSpec::Latest));
+        assert_eq!(read(&mut consumer).await.unwrap(), "");
+        send(world, "old", 1).await;
+        assert_eq!(read(&mut consumer).await.unwrap(), "old0");
+        Admin::new(world.client()).delete_topic(&"t".into()).await.unwrap();
+        world.create_topic("t", 1).await;
+        send(world, "new", 2).await;
+        assert_eq!(read(&mut consumer).await.unwrap(), "new0 new1");
+    });
+}
