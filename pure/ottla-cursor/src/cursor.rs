@@ -35,6 +35,9 @@ pub struct PartitionCursor {
     excused: Option<(i32, i32)>,
     /// The log start offset that the leader has reported since the last reconnect.
     log_start_offset: i64,
+    /// An offset below the position at which the log has a record that is newer than all that were read.
+    unread: Option<i64>,
+    may_be_compacted: bool,
     /// Since when the leaders have contradicted the position.
     doubted_since_ms: Option<i64>,
 }
@@ -53,10 +56,8 @@ pub struct CursorOptions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum CursorState {
     ComparingTime,
-    /// No leader has accepted the position since the last reconnect. `unread` is an offset below it with a newer record.
-    CheckingEpoch {
-        unread: Option<i64>,
-    },
+    /// No leader has accepted the position since the last reconnect.
+    CheckingEpoch,
     /// The leader with this epoch says that the logs differ from `divergence` on. The batch at `probe` must confirm that.
     Confirming {
         probe: i64,
@@ -92,6 +93,8 @@ pub struct FetchPoint {
 pub struct LeaderView {
     /// The `current_leader_epoch` of the request, or -1. Without it, a follower that merely lags looks like a truncated leader.
     pub epoch: i32,
+    /// False if the cluster has no other broker.
+    pub may_be_deposed: bool,
     /// The time, by a clock that never goes back.
     pub now_ms: i64,
 }
@@ -132,6 +135,8 @@ impl PartitionCursor {
             earlier_epochs: VecDeque::new(),
             excused: None,
             log_start_offset: 0,
+            unread: None,
+            may_be_compacted: true,
             doubted_since_ms: None,
         };
         cursor.reconnect();
@@ -141,6 +146,12 @@ impl PartitionCursor {
     #[inline]
     pub fn position(&self) -> &LogPosition {
         &self.position
+    }
+
+    /// Says whether compaction may have removed batches, which the cursor otherwise assumes. Without compaction, it believes a leader
+    /// also if retention has removed every batch that could confirm the divergence.
+    pub fn set_compacted(&mut self, may_be_compacted: bool) {
+        self.may_be_compacted = may_be_compacted;
     }
 
     /// Whether the leader's log has passed all checks since the last reconnect.
@@ -157,6 +168,7 @@ impl PartitionCursor {
     pub fn reconnect(&mut self) {
         let LogPosition { offset, newest_ms, gaps_end, .. } = self.position;
         self.log_start_offset = 0;
+        self.unread = None;
         self.state = if offset < 0 {
             CursorState::Locating
         } else if self.options.compares_time
@@ -165,7 +177,7 @@ impl PartitionCursor {
         {
             CursorState::ComparingTime
         } else {
-            CursorState::CheckingEpoch { unread: None }
+            CursorState::CheckingEpoch
         };
     }
 
@@ -177,7 +189,7 @@ impl PartitionCursor {
             CursorState::Locating => CursorStep::FindBounds,
             CursorState::Confirming { probe: offset, .. }
             | CursorState::ComparingRecord(offset, _) => CursorStep::Fetch(FetchPoint::at(offset)),
-            CursorState::CheckingEpoch { .. } | CursorState::Reading => {
+            CursorState::CheckingEpoch | CursorState::Reading => {
                 let is_excused = self.excused == Some((epoch, leader_epoch));
                 CursorStep::Fetch(FetchPoint {
                     offset,
@@ -191,7 +203,8 @@ impl PartitionCursor {
     pub fn accept_time(&mut self, found: i64) {
         if self.state == CursorState::ComparingTime {
             let was_read = (self.position.gaps_end..self.position.offset).contains(&found);
-            self.state = CursorState::CheckingEpoch { unread: was_read.then_some(found) };
+            self.unread = was_read.then_some(found);
+            self.state = CursorState::CheckingEpoch;
         }
     }
 
@@ -202,11 +215,22 @@ impl PartitionCursor {
         }
         let offset = self.position.offset;
         let was_start_unknown = log.start > self.log_start_offset;
+        let unread = self.unread;
         self.reconnect();
         self.log_start_offset = log.start;
         if offset < log.start {
             self.doubted_since_ms = None;
             return CursorEvent::Gap(offset..log.start);
+        }
+        if let Some(unread) = unread {
+            return self.diverge(
+                unread.min(if self.is_ahead_of(leader) {
+                    self.last_common(leader.epoch, log.end)
+                } else {
+                    log.end
+                }),
+                leader,
+            );
         }
         if self.is_ahead_of(leader) {
             // A leader cannot find the end of an epoch that is later than its own.
@@ -248,9 +272,9 @@ impl PartitionCursor {
                 self.confirm(answer, probe, divergence, leader)
             }
             CursorState::ComparingRecord(offset, fingerprint) => {
-                self.compare_record(answer, offset, fingerprint)
+                self.compare_record(answer, offset, fingerprint, leader)
             }
-            CursorState::CheckingEpoch { unread: Some(unread) } => {
+            CursorState::CheckingEpoch if let Some(unread) = self.unread => {
                 let claimed = (claim.end_offset >= 0)
                     .then(|| self.last_common(claim.epoch, claim.end_offset));
                 Ok(self.diverge(unread.min(claimed.unwrap_or(unread)), leader))
@@ -309,7 +333,7 @@ impl PartitionCursor {
         }
     }
 
-    /// Goes on at the end of a gap, or at a divergence.
+    /// Goes on at the end of a gap, at a divergence, or at an offset that was read before.
     pub fn move_to(&mut self, offset: i64) {
         let before = self.position;
         self.position = before.moved_to(offset);
@@ -321,14 +345,15 @@ impl PartitionCursor {
             self.position.epoch_start = start;
         }
         self.doubted_since_ms = None;
-        self.state = CursorState::CheckingEpoch { unread: None };
+        self.unread = None;
+        self.state = CursorState::CheckingEpoch;
     }
 
     /// What one leader has claimed cannot be confirmed by the log of another.
     fn state_for(&self, epoch: i32) -> CursorState {
         match self.state {
             CursorState::Confirming { leader_epoch, .. } if leader_epoch != epoch => {
-                CursorState::CheckingEpoch { unread: None }
+                CursorState::CheckingEpoch
             }
             state => state,
         }
@@ -401,6 +426,7 @@ impl PartitionCursor {
         answer: &PartitionData,
         offset: i64,
         fingerprint: RecordFingerprint,
+        leader: LeaderView,
     ) -> Result<CursorEvent, BatchError> {
         let Some(batch) = FetchedBatches::of(answer).next().transpose()? else {
             return Ok(CursorEvent::Checking);
@@ -411,6 +437,7 @@ impl PartitionCursor {
             .iter()
             .any(|record| record.offset == offset && record.fingerprint() != fingerprint)
         {
+            self.doubted_since_ms.get_or_insert(leader.now_ms);
             self.reconnect();
             return Ok(CursorEvent::Divergence(Divergence::OtherRecord(offset)));
         }
@@ -426,13 +453,18 @@ impl PartitionCursor {
     }
 
     fn diverge(&mut self, offset: i64, leader: LeaderView) -> CursorEvent {
-        let offset = offset.max(self.log_start_offset);
-        // Retention has removed all records that may differ.
+        // If retention has removed all records that may differ, no batch can confirm the divergence.
+        let is_believed = !self.may_be_compacted && self.log_start_offset >= self.position.offset;
+        let offset = if is_believed { offset } else { offset.max(self.log_start_offset) };
         if offset >= self.position.offset {
             return self.excuse(leader);
         }
         let CursorOptions { doubt_ms, old_leader_doubt_ms, .. } = self.options;
-        let doubt_ms = if self.is_ahead_of(leader) { old_leader_doubt_ms } else { doubt_ms };
+        let doubt_ms = if self.is_ahead_of(leader) && leader.may_be_deposed {
+            old_leader_doubt_ms
+        } else {
+            doubt_ms
+        };
         let since_ms = *self.doubted_since_ms.get_or_insert(leader.now_ms);
         self.reconnect();
         match leader.now_ms - since_ms < doubt_ms {

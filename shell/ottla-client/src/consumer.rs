@@ -270,7 +270,7 @@ impl<E: Env> Consumer<E> {
     /// # Errors
     /// If the partition is not assigned.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) -> Result<()> {
-        self.state_of(partition)?.seek(LogPosition::at(offset));
+        self.state_of(partition)?.seek_to_offset(offset);
         Ok(())
     }
 

@@ -182,7 +182,11 @@ impl<E: Env> Client<E> {
     /// The circumstances of an answer that arrives now, from the leader with this epoch.
     #[doc(hidden)]
     pub fn leader_view(&self, epoch: i32) -> LeaderView {
-        LeaderView { epoch, now_ms: self.env().now().as_millis().cast_signed() }
+        LeaderView {
+            epoch,
+            may_be_deposed: self.cluster().brokers.len() != 1,
+            now_ms: self.env().now().as_millis().cast_signed(),
+        }
     }
 
     /// Takes the next step of cursors that need offsets from ListOffsets. Each comes with its partition and its leader's epoch.

@@ -160,6 +160,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
             partition.cursor.reconnect();
         }
         partition.is_available = true;
+        partition.cursor.set_compacted(self.tombstone_life_ms.is_some());
         // The ends of a poll hold for the reads after it. If the leader had its doubts then, the first read brings them.
         let has_ends = answer.error_code == 0 && answer.diverging_epoch.end_offset < 0;
         if has_ends && (kind == FetchKind::Poll || !partition.cursor.is_verified()) {

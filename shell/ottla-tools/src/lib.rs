@@ -9,6 +9,8 @@
 )]
 
 pub mod output;
+#[cfg(feature = "commands")]
+mod warnings;
 
 pub mod exit;
 pub use ottla_config::units;

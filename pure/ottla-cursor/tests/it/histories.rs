@@ -192,6 +192,37 @@ fn a_restore_within_one_epoch_is_found_by_time_or_by_fingerprint() {
 }
 
 #[test]
+fn a_restore_to_a_lower_epoch_is_found_where_the_new_records_begin() {
+    for seed in 0..SEEDS {
+        let mut history = History::new(seed, WITH_TIME);
+        history.write();
+        let copy = history.log.clone();
+        history.write();
+        history.elect();
+        history.finish(seed, true);
+        history.log = copy;
+        (0..history.random.below(10)).for_each(|_| history.write());
+        // The reader starts again from its stored position.
+        history.reader.cursor = PartitionCursor::new(*history.reader.cursor.position(), WITH_TIME);
+        history.finish(seed, true);
+    }
+}
+
+#[test]
+fn without_compaction_a_divergence_below_the_log_start_is_reported() {
+    let mut history = History::new(1, CursorOptions::default());
+    history.reader.cursor.set_compacted(false);
+    (0..2).for_each(|_| history.append(2, BatchKind::Plain));
+    history.reader.catch_up(&history.log);
+    history.log.truncate(1);
+    history.elect();
+    (0..2).for_each(|_| history.append(2, BatchKind::Plain));
+    history.log.start = 4;
+    history.finish(1, true);
+    assert_eq!(history.reader.divergences, [Divergence::From(2)]);
+}
+
+#[test]
 fn a_leader_with_an_old_epoch_is_believed_only_after_a_while() {
     let mut history = History::new(1, WITH_TIME);
     history.append(3, BatchKind::Plain);

@@ -33,7 +33,8 @@ impl ModelReader {
     /// Sends one request, which takes a second. Returns whether the reader has reached the end of the log.
     pub(crate) fn step(&mut self, log: &ModelLog, batches: usize) -> bool {
         self.now_ms += 1000;
-        let leader = LeaderView { epoch: log.leader_epoch, now_ms: self.now_ms };
+        let leader =
+            LeaderView { epoch: log.leader_epoch, may_be_deposed: true, now_ms: self.now_ms };
         let offset = self.cursor.position().offset;
         let event = match self.cursor.next_step(leader.epoch) {
             CursorStep::Fetch(point) => {
@@ -60,7 +61,7 @@ impl ModelReader {
                     Divergence::From(common) => common,
                     Divergence::OtherRecord(_) => log.start,
                 };
-                assert!(common < offset);
+                assert!(common < offset && self.cursor.is_doubted());
                 self.records.split_off(&common);
                 self.divergences.push(divergence);
                 self.cursor.move_to(common);

@@ -57,6 +57,21 @@ impl AssignedPartition {
         self.cursor = Some(PartitionCursor::new(position, CURSOR_OPTIONS));
     }
 
+    /// Continues at an offset. If the consumer has read up to there, it keeps the leader epoch, so that records which are put back do
+    /// not hide a truncation. After a truncation has been reported, the caller's offset is taken as it is.
+    pub(super) fn seek_to_offset(&mut self, offset: i64) {
+        match &mut self.cursor {
+            Some(cursor)
+                if (0..=cursor.position().offset).contains(&offset) && !cursor.is_doubted() =>
+            {
+                self.is_unreadable &= offset == cursor.position().offset;
+                self.fetched = None;
+                cursor.move_to(offset);
+            }
+            _ => self.seek(LogPosition::at(offset)),
+        }
+    }
+
     /// Forgets the position. The next poll finds it by `spec`.
     pub(super) fn reset(&mut self, spec: OffsetSpec) {
         self.rewind();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_cursor::{CursorEvent, CursorStep, Divergence};
+use ottla_cursor::{CursorEvent, CursorStep, Divergence, LogPosition};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
@@ -143,6 +143,11 @@ impl<E: Env> Consumer<E> {
         }
         let position = *cursor.position();
         let is_out_of_range = answer.error_code == ErrorCode::OffsetOutOfRange.code();
+        // A committed offset may have an epoch that this log has never had, for example if it was copied from another cluster.
+        if is_out_of_range && state.topic_id.is_none() && position.epoch > requested.leader_epoch {
+            state.seek(LogPosition::at(position.offset));
+            return Ok(());
+        }
         if (answer.error_code == 0 || is_out_of_range) && !requested.topic_id.is_zero() {
             if position.offset > 0 && state.topic_id.is_some_and(|id| id != requested.topic_id) {
                 // All records of the new topic are new to this consumer.
@@ -221,7 +226,11 @@ impl<E: Env> Consumer<E> {
         let offset = cursor.position().offset;
         match event {
             CursorEvent::Batches(_) | CursorEvent::Checking => {}
-            CursorEvent::Doubt => self.try_later(partition),
+            CursorEvent::Doubt => {
+                self.client.forget(&partition.topic);
+                state.not_before =
+                    self.client.env().now() + self.client.options().retry_backoff_max;
+            }
             CursorEvent::Gap(_) => return self.reset(partition, self.options.reset, OUT_OF_RANGE),
             CursorEvent::Divergence(Divergence::From(common) | Divergence::OtherRecord(common)) => {
                 let cause = format!(

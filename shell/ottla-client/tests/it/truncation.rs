@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_client::offsets::Committed;
 use ottla_client::{
     Admin, Consumer, ConsumerOptions, NewTopic, OffsetSpec, Producer, ProducerOptions,
     ProducerRecord, Result, TopicPartition,
@@ -67,6 +68,8 @@ fn a_consumer_goes_on_where_the_logs_diverge() {
             world.kill(replicas[1]);
             send(world, "lost", 2).await;
             assert_eq!(read(&mut running).await.unwrap(), "lost0 lost1");
+            // Putting a record back keeps the epoch.
+            running.seek(&TopicPartition::new("t", 0), 3).unwrap();
             running.commit().await.unwrap();
             world.env.sleep(Duration::from_secs(10)).await;
             world.kill(replicas[0]);
@@ -82,7 +85,7 @@ fn a_consumer_goes_on_where_the_logs_diverge() {
             );
             let error = read(&mut consumer(world, None)).await.unwrap_err();
             assert_eq!(error.code(), Some(ErrorCode::OffsetOutOfRange));
-            assert!(error.to_string().contains("offsets 2 to 3"), "{error}");
+            assert!(error.to_string().contains("offsets 2 to 2"), "{error}");
         });
     }
 }
@@ -99,5 +102,17 @@ fn a_topic_that_is_created_again_is_read_from_its_beginning() {
         world.create_topic("t", 1).await;
         send(world, "new", 2).await;
         assert_eq!(read(&mut consumer).await.unwrap(), "new0 new1");
+    });
+}
+
+#[test]
+fn a_committed_epoch_that_the_log_has_never_had_is_ignored() {
+    World::run(1, 3, async |world| {
+        world.create_topic("t", 1).await;
+        send(world, "old", 2).await;
+        let committed = Committed { offset: 1, leader_epoch: 7, metadata: Str::default() };
+        let mut consumer = consumer(world, Some(OffsetSpec::Earliest));
+        consumer.commit_offsets(&[(TopicPartition::new("t", 0), committed)].into()).await.unwrap();
+        assert_eq!(read(&mut consumer).await.unwrap(), "old1");
     });
 }

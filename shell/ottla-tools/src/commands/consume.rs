@@ -119,6 +119,7 @@ enum GroupProtocolFlag {
 }
 
 pub fn run(flags: Consume) -> Exit {
+    crate::warnings::show_consumer_warnings();
     let connection = flags.connection.clone();
     connection.run(|client| async move { consume(client, &flags).await })
 }

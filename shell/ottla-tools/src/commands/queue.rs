@@ -53,6 +53,7 @@ pub enum QueueCommand {
 }
 
 pub fn run(command: &QueueCommand) -> Exit {
+    crate::warnings::show_consumer_warnings();
     match command {
         QueueCommand::List(flags) => {
             flags.connection.run(|client| show::list(Admin::new(client), flags))

@@ -83,6 +83,7 @@ pub fn dispatch(line: Vec<OsString>) -> Dispatched {
 #[cfg(feature = "commands")]
 fn run_client(name: &str, arguments: &[OsString]) -> Option<ExitCode> {
     let script = crate::scripts::SCRIPTS.iter().find(|script| script.name() == name)?;
+    crate::warnings::show_consumer_warnings();
     Some(script.run(arguments, |value| super::login::security(value)).into())
 }
 
