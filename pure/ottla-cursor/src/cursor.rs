@@ -286,11 +286,14 @@ impl PartitionCursor {
                 if !self.is_verified() {
                     self.pass_epoch_check();
                 }
-                Ok(if self.is_verified() {
-                    CursorEvent::Batches(FetchedBatches::of(answer))
-                } else {
-                    CursorEvent::Checking
-                })
+                match self.position.last_record {
+                    _ if !self.is_verified() => Ok(CursorEvent::Checking),
+                    // The log may start within a batch, which then still has the records below its start.
+                    Some((offset, fingerprint)) if begins_at_or_below(answer, offset) => {
+                        self.compare_record(answer, offset, fingerprint, leader)
+                    }
+                    _ => Ok(CursorEvent::Batches(FetchedBatches::of(answer))),
+                }
             }
         };
         checked.unwrap_or_else(CursorEvent::Damaged)
@@ -511,6 +514,11 @@ impl FetchPoint {
     pub const fn at(offset: i64) -> FetchPoint {
         FetchPoint { offset, last_epoch: -1 }
     }
+}
+
+fn begins_at_or_below(answer: &PartitionData, offset: i64) -> bool {
+    let first_offset = answer.records.as_ref().and_then(|records| records.first_chunk());
+    first_offset.is_some_and(|bytes| i64::from_be_bytes(*bytes) <= offset)
 }
 
 /// A leader would have to miss more elections than this for a divergence to be found too late.

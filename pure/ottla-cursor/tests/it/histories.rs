@@ -1,6 +1,8 @@
 //! Seeded histories of a partition, and a few that a seed rarely has.
 
-use ottla_cursor::{CursorOptions, Divergence, LogPosition, PartitionCursor};
+use ottla_cursor::{
+    CursorEvent, CursorOptions, Divergence, FetchPoint, LeaderView, LogPosition, PartitionCursor,
+};
 use ottla_random::SplitMix;
 
 use crate::log::{BatchKind, ModelLog};
@@ -220,6 +222,22 @@ fn without_compaction_a_divergence_below_the_log_start_is_reported() {
     history.log.start = 4;
     history.finish(1, true);
     assert_eq!(history.reader.divergences, [Divergence::From(2)]);
+}
+
+#[test]
+fn a_fingerprint_is_compared_in_a_batch_that_begins_below_the_log_start() {
+    let mut history = History::new(1, CursorOptions::default());
+    history.reader.keeps_fingerprint = true;
+    (0..2).for_each(|_| history.append(2, BatchKind::Plain));
+    history.reader.catch_up(&history.log);
+    history.log.truncate(1);
+    history.append(4, BatchKind::Plain);
+    history.log.start = 4;
+    history.reader.cursor.reconnect();
+    let point = FetchPoint { offset: 4, last_epoch: 0 };
+    let leader = LeaderView { epoch: 0, may_be_deposed: false, now_ms: 0 };
+    let event = history.reader.cursor.accept(point, &history.log.fetch(point, 1), leader);
+    assert!(matches!(event, CursorEvent::Divergence(Divergence::OtherRecord(3))), "{event:?}");
 }
 
 #[test]

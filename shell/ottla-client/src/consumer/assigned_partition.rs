@@ -64,7 +64,11 @@ impl AssignedPartition {
             Some(cursor)
                 if (0..=cursor.position().offset).contains(&offset) && !cursor.is_doubted() =>
             {
-                self.is_unreadable &= offset == cursor.position().offset;
+                if offset < cursor.position().offset {
+                    self.is_unreadable = false;
+                    // The caller's offset also holds in a topic that has been created again.
+                    self.topic_id = None;
+                }
                 self.fetched = None;
                 cursor.move_to(offset);
             }

@@ -270,7 +270,10 @@ impl<E: Env> Consumer<E> {
                 message,
             ));
         };
-        tracing::warn!(%partition, offset = state.offset(), "{cause}: continuing at the reset position");
+        let offset = state.offset().unwrap_or(-1);
+        tracing::warn!(
+            "{partition} leaves offset {offset}, and goes on at the reset position: {cause}"
+        );
         state.reset(spec);
         Ok(())
     }

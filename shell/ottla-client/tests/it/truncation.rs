@@ -102,6 +102,13 @@ fn a_topic_that_is_created_again_is_read_from_its_beginning() {
         world.create_topic("t", 1).await;
         send(world, "new", 2).await;
         assert_eq!(read(&mut consumer).await.unwrap(), "new0 new1");
+
+        // A seek holds in the new topic.
+        Admin::new(world.client()).delete_topic(&"t".into()).await.unwrap();
+        world.create_topic("t", 1).await;
+        send(world, "third", 3).await;
+        consumer.seek(&TopicPartition::new("t", 0), 1).unwrap();
+        assert_eq!(read(&mut consumer).await.unwrap(), "third1 third2");
     });
 }
 
