@@ -21,7 +21,8 @@ pub(crate) fn warning(config: &BrokerConfig) -> Option<String> {
         Err(error) => return Some(format!("cannot check that the data is on a volume: {error}")),
     };
     let (volume, dir) = unused_volume(&mounts, &dirs)?;
-    let (volume, dir) = (volume.display(), dir.display());
+    let volume = volume.display();
+    let dir = dir.display();
     Some(format!(
         "the volume at {volume} gets no data: this node writes to {dir}, which a new container does not have, for example \
          after `docker compose down`. To keep the data, mount a volume at exactly {dir}; existing records are not moved"
