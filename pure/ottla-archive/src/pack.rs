@@ -86,12 +86,16 @@ impl OpenPack {
             let times = batches(&bytes).flatten().map(|(header, _)| header.max_timestamp);
             pack.push(span, times.max().unwrap_or(-1), &bytes);
         }
+        let bytes: usize = parts.iter().map(|(_, chunk)| chunk.len()).sum();
+        assert_eq!(pack.bytes.len(), bytes, "a merge keeps all batches");
         pack
     }
 
     /// Appends the footer, and returns the finished object and its fingerprint.
     pub fn seal(self, topic_id: Uuid, follows: Option<u32>, written_ms: i64) -> (Bytes, u32) {
         let OpenPack { mut bytes, chunks, spans } = self;
+        let listed: usize = chunks.iter().map(|chunk| chunk.len as usize).sum();
+        assert_eq!(listed, bytes.len(), "the footer lists all batches of its pack");
         let mut notes = FieldWriter::default();
         notes.id(topic_id);
         notes.numbers(&[follows.map_or(-1, i64::from), written_ms]);

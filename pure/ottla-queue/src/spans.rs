@@ -177,6 +177,7 @@ impl SpanMap {
             self.end = self.end.max(end);
             self.join(first, span);
         }
+        self.assert_sums();
     }
 
     /// Fast path: changes a range with a single search if its boundaries stay the same. A record with a delay of its own takes this
@@ -201,7 +202,17 @@ impl SpanMap {
         if start > self.start {
             self.clear(self.start..start);
             (self.start, self.end) = (start, self.end.max(start));
+            let first = self.spans.first_key_value().map_or(self.end, |(first, _)| *first);
+            assert_eq!(first, start, "each offset from the start offset on has a state");
+            self.assert_sums();
         }
+    }
+
+    fn assert_sums(&self) {
+        let SpanSums { held, persisting, backing_off, delayed, blocked, archiving, finished, .. } = self.sums;
+        let sums = [held, persisting, backing_off, delayed, blocked, archiving, finished];
+        let is_possible = sums.iter().all(|sum| *sum >= 0) && self.start + sums.iter().sum::<i64>() <= self.end;
+        assert!(is_possible, "each offset has one state: {:?} in {}..{}", self.sums, self.start, self.end);
     }
 
     fn clear(&mut self, offsets: Range<i64>) {

@@ -304,6 +304,7 @@ impl<E: Env> MirrorSession<'_, E> {
                 self.goals.remove(&route.source);
             }
         }
+        assert_eq!(bases.next(), None, "each batch that was written belongs to a position");
         self.written.1 += bytes;
         self.pace(bytes, began);
         Ok(())
@@ -364,7 +365,9 @@ impl<E: Env> MirrorSession<'_, E> {
             self.copy_schemas().await?;
         }
         let positions = TopicPartition::new(&self.notes.partition.topic, POSITIONS);
-        let batches = pack(&self.book.entries(with_maps), self.context.env.wall_ms());
+        let entries = self.book.entries(with_maps);
+        assert!(self.written.0 == 0 || !entries.is_empty(), "one transaction has the copies and their positions");
+        let batches = pack(&entries, self.context.env.wall_ms());
         let batches = batches.into_iter().map(|batch| (positions.clone(), batch)).collect();
         self.send(batches).await.map_err(|failure| Target(failure.error))?;
         self.relay.commit().await.map_err(Target)?;

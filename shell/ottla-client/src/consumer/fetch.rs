@@ -77,7 +77,7 @@ impl<E: Env> Consumer<E> {
     }
 
     fn spawn_fetch(&mut self, leader: i32, partitions: Vec<PartitionFetch>, max_wait: Duration) {
-        self.fetching.insert(leader);
+        assert!(self.fetching.insert(leader), "a broker has at most one fetch of a consumer");
         self.set_in_flight(&partitions, true);
         let plan = FetchPlan {
             partitions,
