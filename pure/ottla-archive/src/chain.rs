@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_protocol::records::{BatchError, BatchHeader, batches};
+use ottla_protocol::records::{BatchError, batches};
 use ottla_protocol::{Str, Uuid};
 
 use crate::pack::{ClosingBatch, OpenPack, PackIndex, PackSpan};
@@ -256,11 +256,6 @@ impl PartitionChain {
         self.start = self.start.max(start);
     }
 
-    /// The offset to fetch. With `compares` it is that of the last copied record, so that the log can be compared with the copy.
-    pub fn fetch_offset(&self, compares: bool) -> i64 {
-        self.end - i64::from(compares && self.last.is_some() && self.start < self.end)
-    }
-
     /// Checks the batches of a fetch response, and returns those that have not been copied yet and begin below the offset `goal`,
     /// or `None` if there are none. It reads only the batch headers, and never decodes a record.
     ///
@@ -285,12 +280,16 @@ impl PartitionChain {
                 Err(error) => return Err(ChainBreak::Unreadable(error)),
             };
             let is_first = taken.is_empty();
-            if is_first && header.base_offset < self.end && !self.admits(&header) {
-                return Err(ChainBreak::Diverged);
-            }
             if is_first && header.next_offset() <= self.end {
                 taken = taken.end + batch.len()..taken.end + batch.len();
                 continue;
+            }
+            // A log may start within a batch, but a copy never ends within one.
+            if is_first
+                && header.base_offset < self.end
+                && (self.last.is_some() || self.start < self.end)
+            {
+                return Err(ChainBreak::Diverged);
             }
             if span.offsets.end >= goal {
                 break;
@@ -318,31 +317,6 @@ impl PartitionChain {
             max_timestamp,
             has_holes,
         }))
-    }
-
-    /// Whether a fetch response for the last copied offset shows other records than those that were copied. `None` if it has no
-    /// batch. Each replica of a compacted topic rewrites its batches at its own time, so their CRCs prove nothing.
-    pub fn is_replaced_in(&self, answer: &Bytes, is_compacted: bool) -> Option<bool> {
-        let (header, _) = batches(answer).next()?.ok()?;
-        let is_in_place = header.next_offset() == self.end
-            && self.last.is_some_and(|last| last.leader_epoch == header.partition_leader_epoch);
-        let agrees =
-            header.base_offset >= self.end || self.admits(&header) || is_compacted && is_in_place;
-        Some(!agrees)
-    }
-
-    /// Whether a batch that begins below `end` agrees with the copy.
-    fn admits(&self, header: &BatchHeader) -> bool {
-        let Some(last) = self.last else {
-            // A log may start within a batch.
-            return self.start == self.end || header.next_offset() <= self.end;
-        };
-        let is_cleaned = header.records_count <= header.last_offset_delta
-            || header.delete_horizon_ms().is_some();
-        header.next_offset() < self.end
-            || header.next_offset() == self.end
-                && header.partition_leader_epoch == last.leader_epoch
-                && (header.crc == last.crc || is_cleaned)
     }
 }
 

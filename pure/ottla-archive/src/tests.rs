@@ -176,7 +176,7 @@ fn every_changed_or_missing_byte_is_noticed() {
 }
 
 #[test]
-fn an_answer_continues_the_copy_only_with_the_same_last_batch() {
+fn an_answer_continues_the_copy_only_at_the_end_of_a_batch() {
     let mut chain = empty_chain();
     grow(&mut chain, 0);
     let sift = |parts: &[Bytes], goal| {
@@ -191,7 +191,6 @@ fn an_answer_continues_the_copy_only_with_the_same_last_batch() {
     );
     assert_eq!(sift(&[old.clone(), next.slice(..70)], 4), Ok(None));
     assert_eq!(sift(&[old, batch(8, "c")], 6), Ok(Some((2..6, Bytes::new(), true))));
-    assert_eq!(sift(&[batch(0, "other"), next], 4), Err(ChainBreak::Diverged));
     assert_eq!(sift(&[batch(1, "a")], 4), Err(ChainBreak::Diverged));
 }
 

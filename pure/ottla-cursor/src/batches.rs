@@ -7,6 +7,8 @@ use ottla_protocol::messages::fetch_response::{AbortedTransaction, PartitionData
 use ottla_protocol::records::control::{ControlRecord, first_of};
 use ottla_protocol::records::{BatchError, BatchHeader, Record, legacy, records};
 
+use crate::position::Fingerprint;
+
 /// The whole batches of one partition in a response, in order. They stay compressed, and their CRCs are checked. The first may begin
 /// below the offset that was asked for. After an error there are no further batches.
 #[derive(Debug)]
@@ -41,6 +43,11 @@ impl FetchedBatches {
     /// Whether no bytes are left.
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
+    }
+
+    /// The bytes that are left, unchecked.
+    pub fn into_bytes(self) -> Bytes {
+        self.rest
     }
 
     fn split_off(&mut self) -> Result<Option<FetchedBatch>, BatchError> {
@@ -132,8 +139,37 @@ pub fn committed_records(
 }
 
 impl FetchedBatch {
+    /// Whether the batch has another record at this offset than the one with this fingerprint.
+    pub(crate) fn contradicts(
+        &self,
+        offset: i64,
+        fingerprint: Fingerprint,
+        is_compacted: bool,
+    ) -> Result<bool, BatchError> {
+        match (fingerprint, self) {
+            (Fingerprint::Record(fingerprint), _) => {
+                let mut records = Vec::new();
+                self.read_into(&mut records)?;
+                Ok(records
+                    .iter()
+                    .any(|one| one.offset == offset && one.fingerprint() != fingerprint))
+            }
+            (Fingerprint::Batch { leader_epoch, crc }, FetchedBatch::Batch { header, .. }) => {
+                // Each replica of a compacted topic rewrites its batches at its own time, so their CRCs prove nothing.
+                let is_rewritten = is_compacted
+                    || header.records_count <= header.last_offset_delta
+                    || header.delete_horizon_ms().is_some();
+                let is_same = header.last_offset() == offset
+                    && header.partition_leader_epoch == leader_epoch
+                    && (header.crc == crc || is_rewritten);
+                Ok((header.base_offset..=header.last_offset()).contains(&offset) && !is_same)
+            }
+            (Fingerprint::Batch { .. }, FetchedBatch::Legacy(_)) => Ok(false),
+        }
+    }
+
     /// Decodes all records, also those of markers and aborted transactions.
-    pub(crate) fn read_into(&self, found: &mut Vec<Record>) -> Result<(), BatchError> {
+    fn read_into(&self, found: &mut Vec<Record>) -> Result<(), BatchError> {
         match self {
             FetchedBatch::Batch { header, bytes, .. } => {
                 for record in records(header, bytes, UNPACKED_BYTES_MAX)? {

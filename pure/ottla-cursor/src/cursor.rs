@@ -18,10 +18,10 @@ use std::ops::Range;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::records::{BatchError, BatchHeader, RecordFingerprint};
+use ottla_protocol::records::{BatchError, BatchHeader};
 
 use crate::batches::{FetchedBatch, FetchedBatches};
-use crate::position::LogPosition;
+use crate::position::{Fingerprint, LogPosition};
 
 /// A reader's position in one partition, and how far it has been checked against the leader's log.
 #[derive(Debug)]
@@ -37,7 +37,8 @@ pub struct PartitionCursor {
     log_start_offset: i64,
     /// An offset below the position at which the log has a record that is newer than all that were read.
     unread: Option<i64>,
-    may_be_compacted: bool,
+    /// `None` until the reader says so.
+    is_compacted: Option<bool>,
     /// Since when the leaders have contradicted the position.
     doubted_since_ms: Option<i64>,
 }
@@ -46,6 +47,9 @@ pub struct PartitionCursor {
 pub struct CursorOptions {
     /// Whether the reader answers [`CursorStep::FindTime`].
     pub compares_time: bool,
+    /// Whether a leader's word that its log is shorter needs no batch to confirm it. This is for a reader to which a false alarm does
+    /// less harm than a truncation that compaction hides.
+    pub believes_leader: bool,
     /// A divergence is reported once the leader has shown it for this long.
     pub doubt_ms: i64,
     /// The same for a leader whose epoch is older than the position's. A leader that has been replaced has a short log too, until
@@ -64,7 +68,7 @@ enum CursorState {
         divergence: i64,
         leader_epoch: i32,
     },
-    ComparingRecord(i64, RecordFingerprint),
+    ComparingRecord(i64, Fingerprint),
     Reading,
     /// The leader has answered OFFSET_OUT_OF_RANGE.
     Locating,
@@ -136,7 +140,7 @@ impl PartitionCursor {
             excused: None,
             log_start_offset: 0,
             unread: None,
-            may_be_compacted: true,
+            is_compacted: None,
             doubted_since_ms: None,
         };
         cursor.reconnect();
@@ -148,10 +152,10 @@ impl PartitionCursor {
         &self.position
     }
 
-    /// Says whether compaction may have removed batches, which the cursor otherwise assumes. Without compaction, it believes a leader
-    /// also if retention has removed every batch that could confirm the divergence.
-    pub fn set_compacted(&mut self, may_be_compacted: bool) {
-        self.may_be_compacted = may_be_compacted;
+    /// Says whether the topic is compacted. Without compaction, the cursor believes a leader also if retention has removed every batch
+    /// that could confirm the divergence. With it, a batch may have another CRC, and may be gone.
+    pub fn set_compacted(&mut self, is_compacted: bool) {
+        self.is_compacted = Some(is_compacted);
     }
 
     /// Whether the leader's log has passed all checks since the last reconnect.
@@ -162,6 +166,12 @@ impl PartitionCursor {
     /// Whether a leader has contradicted the position, and none has accepted it since.
     pub fn is_doubted(&self) -> bool {
         self.doubted_since_ms.is_some() || matches!(self.state, CursorState::Confirming { .. })
+    }
+
+    /// False if the answer to the next fetch only has to confirm the epoch, because the comparison of a record follows.
+    pub fn needs_batches(&self) -> bool {
+        self.state != CursorState::CheckingEpoch
+            || self.position.last_record.is_none_or(|(offset, _)| offset < self.log_start_offset)
     }
 
     /// Begins the checks again. Call it whenever the log may have been replaced: after an error, or on a new connection.
@@ -299,9 +309,12 @@ impl PartitionCursor {
         checked.unwrap_or_else(CursorEvent::Damaged)
     }
 
-    /// Ends a check that waits for a batch. Only the reader can know that none will come: the log is compacted and ends at the
-    /// position, and no size limit has emptied the response.
+    /// Ends a check that waits for a batch, if compaction may have removed it. Call it if the log ends at the position, and a
+    /// response was empty without a size limit being the cause.
     pub fn skip_comparison(&mut self, leader: LeaderView) {
+        if self.is_compacted != Some(true) {
+            return;
+        }
         match self.state_for(leader.epoch) {
             CursorState::Confirming { probe, divergence, .. } => {
                 drop(self.probe_lower(probe, divergence, leader))
@@ -379,7 +392,7 @@ impl PartitionCursor {
         let has_no_witness = leader.epoch == own.epoch
             || (0..=probe).contains(&high_watermark)
             || probe >= own.offset;
-        if is_short && has_no_witness {
+        if is_short && (has_no_witness || self.options.believes_leader) {
             return self.diverge(divergence, leader);
         }
         if probe >= own.offset {
@@ -428,18 +441,13 @@ impl PartitionCursor {
         &mut self,
         answer: &PartitionData,
         offset: i64,
-        fingerprint: RecordFingerprint,
+        fingerprint: Fingerprint,
         leader: LeaderView,
     ) -> Result<CursorEvent, BatchError> {
         let Some(batch) = FetchedBatches::of(answer).next().transpose()? else {
             return Ok(CursorEvent::Checking);
         };
-        let mut records = Vec::new();
-        batch.read_into(&mut records)?;
-        if records
-            .iter()
-            .any(|record| record.offset == offset && record.fingerprint() != fingerprint)
-        {
+        if batch.contradicts(offset, fingerprint, self.is_compacted == Some(true))? {
             self.doubted_since_ms.get_or_insert(leader.now_ms);
             self.reconnect();
             return Ok(CursorEvent::Divergence(Divergence::OtherRecord(offset)));
@@ -457,7 +465,8 @@ impl PartitionCursor {
 
     fn diverge(&mut self, offset: i64, leader: LeaderView) -> CursorEvent {
         // If retention has removed all records that may differ, no batch can confirm the divergence.
-        let is_believed = !self.may_be_compacted && self.log_start_offset >= self.position.offset;
+        let is_believed =
+            self.is_compacted == Some(false) && self.log_start_offset >= self.position.offset;
         let offset = if is_believed { offset } else { offset.max(self.log_start_offset) };
         if offset >= self.position.offset {
             return self.excuse(leader);

@@ -8,8 +8,8 @@
 //! - A divergence lies below the position, and a gap above it.
 //! - Compaction is never a divergence.
 
-mod batches;
 mod position;
+mod batches;
 mod cursor;
 
 pub use batches::{
@@ -18,4 +18,4 @@ pub use batches::{
 pub use cursor::{
     CursorEvent, CursorOptions, CursorStep, Divergence, FetchPoint, LeaderView, PartitionCursor,
 };
-pub use position::LogPosition;
+pub use position::{Fingerprint, LogPosition};

@@ -17,7 +17,18 @@ pub struct LogPosition {
     /// from the one that was read.
     pub gaps_end: i64,
     /// The offset and the fingerprint of a record that was read, if the reader keeps one.
-    pub last_record: Option<(i64, RecordFingerprint)>,
+    pub last_record: Option<(i64, Fingerprint)>,
+}
+
+/// Tells a record from others that have had its offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fingerprint {
+    Record(RecordFingerprint),
+    /// Fields of the batch that ends with the record, for a reader that leaves batches packed.
+    Batch {
+        leader_epoch: i32,
+        crc: u32,
+    },
 }
 
 impl LogPosition {

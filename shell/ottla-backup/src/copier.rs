@@ -5,16 +5,17 @@
 //! it is finished for upload. A restore point is one state of the cluster, and lists the chain of each topic.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_archive::chain::{ChainBreak, InheritedSetting, TopicChain};
 use ottla_archive::names;
 use ottla_archive::pack::OpenPack;
-use ottla_client::{Client, Result};
+use ottla_client::cursor::{CursorEvent, CursorOptions};
+use ottla_client::partition_reader::{PartitionReader, ReadLimits, ReadStep};
+use ottla_client::{Client, Isolation};
 use ottla_env::Env;
-use ottla_protocol::Uuid;
-use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::records::batches;
+use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::error::{BackupError, BackupResult};
 use crate::progress::BackupProgress;
@@ -46,8 +47,8 @@ pub(crate) struct TopicCopy {
     open: OpenPack,
     /// Whether a listing has confirmed that the store has no pack with the chain's next number or a higher one.
     pub(crate) is_listed: bool,
-    /// The leader epoch in which each partition was compared with its copy, since the last restore point.
-    pub(crate) compared: BTreeMap<usize, i32>,
+    /// The readers of the partitions that were fetched since the last restore point. A new one compares the log with the copy.
+    pub(crate) readers: BTreeMap<usize, PartitionReader>,
     pub(crate) is_compacted: bool,
     /// Whether this process has passed offsets without records in the topic.
     pub(crate) has_holes: bool,
@@ -80,12 +81,11 @@ enum TakenAnswer {
 
 impl TopicCopy {
     pub(crate) fn new(chain: TopicChain) -> TopicCopy {
-        let (open, compared) = Default::default();
         TopicCopy {
             chain,
-            open,
+            open: OpenPack::default(),
             is_listed: false,
-            compared,
+            readers: BTreeMap::new(),
             is_compacted: false,
             has_holes: false,
             inherited: Vec::new(),
@@ -174,25 +174,25 @@ impl<E: Env> PackCopier<E> {
             Vec::from_iter(source::by_leader(&behind).into_values().map(VecDeque::from));
         let mut restarts = BTreeMap::new();
         while let Some(first) = queues.first().and_then(VecDeque::front).cloned() {
-            let bytes = self.pack_bytes / 2 / queues.len();
+            let max_bytes = i32::try_from(self.pack_bytes / 2 / queues.len()).unwrap_or(i32::MAX);
             let mut calls = Vec::new();
             for queue in &mut queues {
                 let next = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE));
-                let from = next.map(|place| (place.clone(), self.fetch_offset(&place))).collect();
-                calls.push(source::fetch(&self.client, from, bytes));
+                let readers = next.map(|place| (self.take_reader(&place), place)).collect();
+                calls.push(read(self.client.clone(), readers, max_bytes));
             }
             let answers = join_all(calls).await;
             let mut outcome = Ok(());
             let mut has_moved = false;
             for (queue, answers) in queues.iter_mut().zip(answers) {
                 let mut unfinished = Vec::new();
-                for (place, answer) in answers? {
+                for ((reader, place), step) in answers? {
                     // The topic's copy has just been restarted, so this response belongs to its old chain.
                     if restarts.contains_key(&place.topic_id) {
                         continue;
                     }
                     let goal = goals[&place.key()];
-                    match self.take(&place, answer, (goal, kind)).await {
+                    match self.take(&place, reader, step, (goal, kind)).await {
                         Ok(TakenAnswer::Restart(reason)) => {
                             let topic = self
                                 .topics
@@ -221,34 +221,54 @@ impl<E: Env> PackCopier<E> {
             queues.retain(|queue| !queue.is_empty());
         }
         // The copies of all affected topics have been restarted by now, so a single retry covers them all.
-        match restarts.pop_first() {
-            Some((_, reason)) => Err(BackupError::Unsettled(reason)),
-            None => Ok(self.progress.bytes() - before),
+        if let Some((_, reason)) = restarts.pop_first() {
+            return Err(BackupError::Unsettled(reason));
         }
+        assert!(places.iter().all(|one| self.end_of(one) >= goals[&one.key()]), "a restore point has all records below its cut");
+        Ok(self.progress.bytes() - before)
     }
 
     pub(crate) fn end_of(&self, place: &SourcePlace) -> i64 {
         self.topics[&place.topic_id].chain.partitions[place.index].end
     }
 
-    fn fetch_offset(&self, place: &SourcePlace) -> i64 {
-        let topic = &self.topics[&place.topic_id];
-        let compares = topic.compared.get(&place.index) != Some(&place.leader_epoch);
-        topic.chain.partitions[place.index].fetch_offset(compares)
+    fn take_reader(&mut self, place: &SourcePlace) -> PartitionReader {
+        let topic = self.topics.get_mut(&place.topic_id).expect("every place has its chain");
+        let copy = &topic.chain.partitions[place.index];
+        // The chain also moves without a fetch: it adopts packs, follows the log start offset, and begins anew.
+        let is_current = |reader: &PartitionReader| {
+            reader.leader_epoch == place.leader_epoch
+                && *reader.cursor.position() == source::position_after(copy)
+        };
+        let earlier = topic.readers.remove(&place.index).filter(is_current);
+        earlier.unwrap_or_else(|| place.reader(copy, CursorOptions::default()))
     }
 
     async fn take(
         &mut self,
         place: &SourcePlace,
-        answer: Result<PartitionData>,
+        reader: PartitionReader,
+        step: ReadStep,
         (goal, kind): (i64, CopyGoal),
     ) -> BackupResult<TakenAnswer> {
-        let answer = answer?;
         let now_ms = self.client.env().wall_ms();
-        let records = answer.records.unwrap_or_default();
         let topic = self.topics.get_mut(&place.topic_id).expect("every place has its chain");
+        let reader = topic.readers.entry(place.index).insert_entry(reader).into_mut();
         let partition = &topic.chain.partitions[place.index];
-        let fresh = match partition.sift(place.index, &records, goal) {
+        let sifted = match step.event {
+            CursorEvent::Batches(batches) => {
+                partition.sift(place.index, &batches.into_bytes(), goal)
+            }
+            CursorEvent::Checking => Ok(None),
+            CursorEvent::Divergence(_) => Err(ChainBreak::Diverged),
+            CursorEvent::Damaged(error) => Err(ChainBreak::Unreadable(error)),
+            CursorEvent::Rejected(code) => return Err(reader.failure(code, None).into()),
+            // The next attempt finds the offsets of the log again.
+            CursorEvent::Gap(_) | CursorEvent::Doubt => {
+                return Err(reader.failure(ErrorCode::OffsetOutOfRange, None).into());
+            }
+        };
+        let fresh = match sifted {
             Ok(fresh) => fresh,
             Err(ChainBreak::Diverged) => {
                 return Ok(TakenAnswer::Restart(format!("{place} was truncated")));
@@ -258,16 +278,13 @@ impl<E: Env> PackCopier<E> {
                 return Err(BackupError::Refused(text));
             }
         };
-        let has_batch = batches(&records).next().is_some_and(|batch| batch.is_ok());
-        let epoch = place.leader_epoch;
-        let has_compared = has_batch && topic.compared.insert(place.index, epoch) != Some(epoch);
         let Some(fresh) = fresh else {
-            return Ok(if has_compared { TakenAnswer::Progress } else { TakenAnswer::Nothing });
+            return Ok(if step.has_checked { TakenAnswer::Progress } else { TakenAnswer::Nothing });
         };
         if fresh.has_holes && topic.tombstones_until_ms.is_some_and(|until_ms| now_ms >= until_ms) {
             // Ask after the fetch, so that the answer covers all that the cleaner had removed by then. In a new leader epoch the log
             // may have been truncated too, and compaction would hide that.
-            let is_harmless = partition.leader_epoch == epoch
+            let is_harmless = partition.leader_epoch == place.leader_epoch
                 && source::has_all_tombstones(&self.client, place, partition.end).await?;
             if !is_harmless {
                 return Ok(TakenAnswer::Restart(format!(
@@ -292,8 +309,10 @@ impl<E: Env> PackCopier<E> {
         self.open_bytes += fresh.bytes.len();
         topic.has_holes |= fresh.has_holes;
         topic.chain.extend(&fresh.span);
+        reader.cursor.advance_to(source::position_after(&topic.chain.partitions[place.index]));
         topic.open.push(fresh.span, fresh.max_timestamp, &fresh.bytes);
-        if fresh.has_holes && kind == CopyGoal::Cut && answer.high_watermark > goal {
+        let has_grown = step.ends.is_some_and(|ends| ends.high_watermark > goal);
+        if fresh.has_holes && kind == CopyGoal::Cut && has_grown {
             return Err(BackupError::Unsettled(format!(
                 "the cleaner overtakes the backup of {place}"
             )));
@@ -351,6 +370,24 @@ impl<E: Env> PackCopier<E> {
         }
         outcome
     }
+}
+
+/// Fetches from one leader without waiting for new records. Records of open and aborted transactions are included.
+async fn read<E: Env>(
+    client: Client<E>,
+    mut wanted: Vec<(PartitionReader, SourcePlace)>,
+    max_bytes: i32,
+) -> BackupResult<impl Iterator<Item = ((PartitionReader, SourcePlace), ReadStep)>> {
+    let limits = ReadLimits {
+        max_bytes,
+        partition_max_bytes: max_bytes,
+        max_wait: Duration::ZERO,
+        isolation: Isolation::ReadUncommitted,
+    };
+    let leader = wanted[0].1.leader;
+    let mut readers = Vec::from_iter(wanted.iter_mut().map(|(reader, _)| reader));
+    let steps = client.read_from(leader, &mut readers, limits).await?;
+    Ok(wanted.into_iter().zip(steps))
 }
 
 const UPLOADS_MAX: usize = 4;

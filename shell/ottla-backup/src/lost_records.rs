@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Duration;
 
 use ottla_archive::chain::{PartitionChain, TopicChain};
 use ottla_archive::pins::RecordLoss;
 use ottla_archive::point::BackupPoint;
 use ottla_client::Client;
+use ottla_client::cursor::CursorOptions;
 use ottla_env::Env;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::batches;
@@ -124,25 +124,10 @@ async fn is_replaced<E: Env>(
     is_compacted: bool,
 ) -> BackupResult<bool> {
     // The cleaner may have removed the records at that offset, but the leader epochs still show a truncation.
-    if is_compacted
-        && let Some(last) = old.last
-        && source::epoch_end(client, place, last.leader_epoch)
-            .await?
-            .is_some_and(|end| end < old.end)
-    {
-        return Ok(true);
-    }
-    // The leader answers without records while it loads them from the tier.
-    for _ in 0..FETCHES_MAX {
-        for (_, answer) in source::fetch(client, vec![(place.clone(), old.end - 1)], 1).await? {
-            let records = answer?.records.unwrap_or_default();
-            if let Some(is_replaced) = old.is_replaced_in(&records, is_compacted) {
-                return Ok(is_replaced);
-            }
-        }
-        client.env().sleep(FETCH_PAUSE).await;
-    }
-    Err(source::silence(place, old.end - 1))
+    let options = CursorOptions { believes_leader: is_compacted, ..CursorOptions::default() };
+    let mut reader = place.reader(old, options);
+    reader.cursor.set_compacted(is_compacted);
+    Ok(client.has_diverged(place.leader, reader).await?)
 }
 
 /// Says what an operator can do about a loss.
@@ -173,6 +158,3 @@ pub(crate) async fn check_restore<E: Env>(
         _ => Ok(texts),
     }
 }
-
-const FETCHES_MAX: u32 = 100;
-const FETCH_PAUSE: Duration = Duration::from_millis(100);

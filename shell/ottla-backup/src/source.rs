@@ -7,20 +7,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ottla_archive::chain::PartitionChain;
+use ottla_archive::pack::ClosingBatch;
 use ottla_client::backup_call::BackupCall;
 use ottla_client::cluster::{Cluster, Topic};
-use ottla_client::cursor::FetchPoint;
+use ottla_client::cursor::{CursorOptions, FetchPoint, Fingerprint, LogPosition, PartitionCursor};
 use ottla_client::fetching::{FetchPlan, PartitionFetch};
+use ottla_client::partition_reader::PartitionReader;
 use ottla_client::{Client, Error, Isolation, Lane, Result, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use ottla_protocol::messages::{
-    DescribeClusterRequest, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
-};
+use ottla_protocol::messages::{DescribeClusterRequest, ListOffsetsRequest, MetadataRequest};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::error::{BackupError, BackupResult};
@@ -120,6 +118,13 @@ impl SourcePlace {
         (self.topic_id, self.index)
     }
 
+    /// A reader that goes on after the last batch of a copy.
+    pub(crate) fn reader(&self, copy: &PartitionChain, options: CursorOptions) -> PartitionReader {
+        let partition = TopicPartition::new(self.topic.clone(), self.index as i32);
+        let cursor = PartitionCursor::new(position_after(copy), options);
+        PartitionReader::new(partition, self.topic_id, self.leader_epoch, cursor)
+    }
+
     /// Fails unless the leader has answered for this partition, and without an error.
     fn check(&self, code: Option<i16>) -> Result<()> {
         let code = code.unwrap_or(ErrorCode::UnknownServerError.code());
@@ -131,6 +136,14 @@ impl std::fmt::Display for SourcePlace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}-{}", self.topic, self.index)
     }
+}
+
+pub(crate) fn position_after(copy: &PartitionChain) -> LogPosition {
+    let Some(ClosingBatch { leader_epoch, crc }) = copy.last else {
+        return LogPosition::at(copy.end);
+    };
+    let last_record = Some((copy.end - 1, Fingerprint::Batch { leader_epoch, crc }));
+    LogPosition { last_record, ..LogPosition::with_epoch(copy.end, leader_epoch) }
 }
 
 pub(crate) fn by_leader(places: &[SourcePlace]) -> BTreeMap<i32, Vec<SourcePlace>> {
@@ -235,29 +248,6 @@ pub(crate) async fn call<E: Env>(
     let doing = || "back the cluster up, which needs CLUSTER_ACTION on it".to_owned();
     Error::check(response.error_code, doing, None)?;
     Ok(BackupCall::answer_among(&response.unknown_tagged_fields))
-}
-
-/// The offset at which the leader's log goes on with a later leader epoch than this one. `None` if the leader cannot tell.
-pub(crate) async fn epoch_end<E: Env>(
-    client: &Client<E>,
-    place: &SourcePlace,
-    leader_epoch: i32,
-) -> Result<Option<i64>> {
-    let partitions = vec![OffsetForLeaderPartition {
-        partition: place.index as i32,
-        current_leader_epoch: place.leader_epoch,
-        leader_epoch,
-        ..Default::default()
-    }];
-    let topics =
-        vec![OffsetForLeaderTopic { topic: place.topic.clone(), partitions, ..Default::default() }];
-    let request = OffsetForLeaderEpochRequest { replica_id: -1, topics, ..Default::default() };
-    let response = client
-        .call(Target::Broker(place.leader), Lane::default(), &request, Duration::ZERO)
-        .await?;
-    let answer = response.topics.first().and_then(|topic| topic.partitions.first());
-    place.check(answer.map(|one| one.error_code))?;
-    Ok(answer.map(|one| one.end_offset).filter(|end| *end >= 0))
 }
 
 /// Whether the leader confirms that its cleaner has removed no tombstone and no transaction marker from `offset` on. Apache Kafka and

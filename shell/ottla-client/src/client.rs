@@ -204,19 +204,6 @@ impl<E: Env> Client<E> {
         self.connection(target, lane).await?.call(request, patience).await
     }
 
-    /// Like [`Client::call`], but identifies topics by id if the broker can. `request` gets the version.
-    #[doc(hidden)]
-    pub async fn call_by_id<R: Request>(
-        &self,
-        (target, lane): (Target, Lane),
-        request: impl FnOnce(i16) -> R,
-        patience: Duration,
-    ) -> Result<R::Response> {
-        let connection = self.connection(target, lane).await?;
-        let version = connection.version_by_id::<R>()?;
-        connection.call_in_turn(&request(version), version, patience, None).await
-    }
-
     /// The version in which a request to this target is sent.
     ///
     /// # Errors

@@ -48,6 +48,8 @@ pub struct Connection<E: Env> {
     reader: Task,
     /// The time from which the connection takes no new requests: shortly before its SASL session expires, if it does.
     spent_at: Mutex<Option<MonoTime>>,
+    /// Readers that share the connection fetch in turn. Under a quota, one of them could otherwise lose each race for a response.
+    pub(crate) fetch_turn: tokio::sync::Mutex<()>,
 }
 
 /// The callers that wait for responses, or the reason why there will be none.
@@ -223,6 +225,7 @@ impl<E: Env> Connection<E> {
             frames,
             reader,
             spent_at: Mutex::new(None),
+            fetch_turn: tokio::sync::Mutex::default(),
         }
     }
 

@@ -241,6 +241,12 @@ impl<E: Env> Consumer<E> {
         self.assigned.get(partition)?.offset()
     }
 
+    /// The next offset to read, with the facts by which a later reader recognizes the log.
+    #[doc(hidden)]
+    pub fn log_position(&self, partition: &TopicPartition) -> Option<LogPosition> {
+        Some(*self.assigned.get(partition)?.cursor.as_ref()?.position())
+    }
+
     /// The end of a partition as of the last fetch: the last stable offset with `read_committed`, otherwise the high
     /// watermark.
     pub fn end_offset(&self, partition: &TopicPartition) -> Option<i64> {
@@ -271,6 +277,20 @@ impl<E: Env> Consumer<E> {
     /// If the partition is not assigned.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) -> Result<()> {
         self.state_of(partition)?.seek_to_offset(offset);
+        Ok(())
+    }
+
+    /// Continues at a result of [`Consumer::log_position`].
+    ///
+    /// # Errors
+    /// If the partition is not assigned.
+    #[doc(hidden)]
+    pub fn seek_to_position(
+        &mut self,
+        partition: &TopicPartition,
+        position: LogPosition,
+    ) -> Result<()> {
+        self.state_of(partition)?.seek(position);
         Ok(())
     }
 

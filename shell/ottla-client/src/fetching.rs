@@ -1,6 +1,7 @@
 //! Sends the requests that a [`PartitionCursor`] asks for. It is the only place above the brokers that builds a fetch request.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_cursor::{CursorEvent, CursorStep, FetchPoint, LeaderView, PartitionCursor};
@@ -11,6 +12,7 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::client::{Client, Lane, Target};
+use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::offsets::{self, Isolation, OffsetSpec};
 use crate::topic_partition::TopicPartition;
@@ -141,11 +143,21 @@ impl<E: Env> Client<E> {
         to: (Target, Lane),
         plan: &FetchPlan,
     ) -> Result<FetchAnswers> {
+        Ok(self.fetch_with_connection(to, plan).await?.0)
+    }
+
+    /// Like [`Client::fetch_unthrottled`]. It also returns the connection that has brought the answers.
+    pub(crate) async fn fetch_with_connection(
+        &self,
+        (target, lane): (Target, Lane),
+        plan: &FetchPlan,
+    ) -> Result<(FetchAnswers, Arc<Connection<E>>)> {
         let env = self.env();
         let deadline = env.now() + THROTTLED_MAX;
         while env.now() < deadline {
+            let connection = self.connection(target, lane).await?;
             let response = self
-                .call_on_slow_link(to, plan.has_ids(), |version| plan.request_in(version))
+                .call_on_slow_link(&connection, plan.has_ids(), |version| plan.request_in(version))
                 .await?;
             let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
             let has_partition = response.responses.iter().any(|topic| !topic.partitions.is_empty());
@@ -154,7 +166,7 @@ impl<E: Env> Client<E> {
                 if !throttle.is_zero() {
                     env.sleep(throttle.min(THROTTLED_MAX)).await;
                 }
-                return self.take_answers(plan, response);
+                return Ok((self.take_answers(plan, response)?, connection));
             }
             env.sleep(throttle.clamp(THROTTLE_PAUSE_MIN, THROTTLED_MAX)).await;
         }
@@ -180,8 +192,7 @@ impl<E: Env> Client<E> {
     }
 
     /// The circumstances of an answer that arrives now, from the leader with this epoch.
-    #[doc(hidden)]
-    pub fn leader_view(&self, epoch: i32) -> LeaderView {
+    pub(crate) fn leader_view(&self, epoch: i32) -> LeaderView {
         LeaderView {
             epoch,
             may_be_deposed: self.cluster().brokers.len() != 1,
@@ -191,8 +202,7 @@ impl<E: Env> Client<E> {
 
     /// Takes the next step of cursors that need offsets from ListOffsets. Each comes with its partition and its leader's epoch.
     /// Returns their events, in order.
-    #[doc(hidden)]
-    pub async fn look_up_for(
+    pub(crate) async fn look_up_for(
         &self,
         cursors: Vec<(&TopicPartition, i32, &mut PartitionCursor)>,
     ) -> Result<Vec<CursorEvent>> {

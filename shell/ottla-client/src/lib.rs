@@ -97,6 +97,8 @@ pub mod partitioner;
 pub mod offsets;
 #[doc(hidden)]
 pub mod fetching;
+#[doc(hidden)]
+pub mod partition_reader;
 pub mod producer;
 pub mod assignor;
 pub mod consumer;

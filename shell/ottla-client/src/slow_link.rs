@@ -6,7 +6,8 @@ use std::time::Duration;
 use ottla_env::Env;
 use ottla_protocol::Request;
 
-use crate::client::{Client, Lane, Target};
+use crate::client::Client;
+use crate::connection::Connection;
 use crate::error::Result;
 
 impl<E: Env> Client<E> {
@@ -14,11 +15,10 @@ impl<E: Env> Client<E> {
     /// With `by_id` that may be one that identifies topics by id.
     pub(crate) async fn call_on_slow_link<R: Request<Response: Send> + Sync>(
         &self,
-        (target, lane): (Target, Lane),
+        connection: &Connection<E>,
         by_id: bool,
         request: impl FnOnce(i16) -> R,
     ) -> Result<R::Response> {
-        let connection = self.connection(target, lane).await?;
         let version =
             if by_id { connection.version_by_id::<R>()? } else { connection.version_of::<R>()? };
         let request = request(version);

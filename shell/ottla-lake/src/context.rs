@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use ottla_pattern::NameChoice;
 use ottla_protocol::Str;
 use ottla_schema::ParsedSchema;
 use ottla_schema::framing::{RecordPart, SchemaIdentifier};
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 
 use crate::error::LakeError;
 use crate::memory::MemoryBudget;
@@ -32,14 +31,10 @@ pub struct Lake<E: Env> {
     pub(crate) reading: Semaphore,
     pub(crate) merging: Semaphore,
     pub(crate) store_calls: Semaphore,
-    pub(crate) leader_turns: LeaderTurns,
     /// The uploads of each table that no version can name yet. A run that gives up deletes them, so that failed runs do not fill the store.
     pub(crate) uncommitted: RefCell<BTreeMap<Str, Vec<String>>>,
     pub(crate) stopping: watch::Sender<bool>,
 }
-
-/// The tables fetch from each broker in turn. Under a quota, the same table could otherwise lose each race for the next response.
-pub(crate) type LeaderTurns = RefCell<BTreeMap<i32, Rc<Mutex<()>>>>;
 
 pub struct LakeOptions {
     pub topics: NameChoice,
@@ -78,7 +73,6 @@ impl<E: Env> Lake<E> {
             reading: Semaphore::new(READING_TABLES_MAX),
             merging: Semaphore::new(MERGING_MEGABYTES_MAX),
             store_calls: Semaphore::new(STORE_CALLS_MAX),
-            leader_turns: LeaderTurns::default(),
             uncommitted: RefCell::default(),
             stopping: watch::Sender::new(false),
         }

@@ -2,18 +2,20 @@
 
 use std::ops::Range;
 
+use ottla_client::TopicPartition;
 use ottla_client::cursor::{
-    CursorOptions, FetchedBatch, FetchedBatches, LogPosition, PartitionCursor, UNPACKED_BYTES_MAX,
+    CursorOptions, FetchedBatch, FetchedBatches, Fingerprint, LogPosition, PartitionCursor,
+    UNPACKED_BYTES_MAX,
 };
+use ottla_client::partition_reader::{LogEnds, PartitionReader};
 use ottla_iceberg::pending::PendingRecords;
 use ottla_iceberg::position::{PartitionPosition, TopicPosition};
-use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::Uuid;
 use ottla_protocol::records::{BatchError, RecordFingerprint, RecordRef, legacy, records};
 
-use crate::fetcher::LeaderSession;
-
 pub(crate) struct TablePartition {
-    pub(crate) cursor: PartitionCursor,
+    pub(crate) reader: PartitionReader,
+    pub(crate) leader: i32,
     /// The leader has answered the last poll, and no fetch has failed since.
     pub(crate) is_available: bool,
     pub(crate) last_stable_offset: i64,
@@ -22,7 +24,6 @@ pub(crate) struct TablePartition {
     pub(crate) target: Option<i64>,
     /// Since when an open transaction has kept the last stable offset where it is.
     pub(crate) held_since_ms: Option<i64>,
-    pub(crate) session: Option<LeaderSession>,
     pub(crate) was_ever_verified: bool,
     /// The timestamp of the last record that was read.
     pub(crate) timestamp: i64,
@@ -47,18 +48,24 @@ pub(crate) struct BatchReader<'a> {
 }
 
 impl TablePartition {
-    pub(crate) fn new(stored: &PartitionPosition) -> TablePartition {
+    pub(crate) fn new(
+        partition: TopicPartition,
+        topic_id: Uuid,
+        stored: &PartitionPosition,
+    ) -> TablePartition {
         let mut position = LogPosition::with_epoch(stored.offset, stored.epoch);
-        position.last_record =
-            stored.last_record.map(|(offset, print)| (offset, RecordFingerprint(print)));
+        position.last_record = stored
+            .last_record
+            .map(|(offset, print)| (offset, Fingerprint::Record(RecordFingerprint(print))));
+        let cursor = PartitionCursor::new(position, CURSOR_OPTIONS);
         TablePartition {
-            cursor: PartitionCursor::new(position, CURSOR_OPTIONS),
+            reader: PartitionReader::new(partition, topic_id, -1, cursor),
+            leader: -1,
             is_available: false,
             last_stable_offset: 0,
             high_watermark: 0,
             target: None,
             held_since_ms: None,
-            session: None,
             was_ever_verified: false,
             timestamp: 0,
         }
@@ -66,26 +73,26 @@ impl TablePartition {
 
     pub(crate) fn needs_fetch(&self) -> bool {
         self.is_available
-            && (self.cursor.position().offset < self.last_stable_offset
-                || !self.cursor.is_verified())
+            && (self.reader.cursor.position().offset < self.last_stable_offset
+                || !self.reader.cursor.is_verified())
     }
 
     /// Takes the ends of the log from a leader that has accepted the position.
-    pub(crate) fn note_ends(&mut self, answer: &PartitionData, now_ms: i64) {
-        if answer.last_stable_offset != self.last_stable_offset {
+    pub(crate) fn note_ends(&mut self, ends: LogEnds, now_ms: i64) {
+        if ends.last_stable_offset != self.last_stable_offset {
             self.held_since_ms = None;
         }
-        if answer.last_stable_offset < answer.high_watermark {
+        if ends.last_stable_offset < ends.high_watermark {
             self.held_since_ms.get_or_insert(now_ms);
         }
-        self.last_stable_offset = answer.last_stable_offset;
-        self.high_watermark = answer.high_watermark;
-        self.target.get_or_insert(answer.high_watermark);
+        self.last_stable_offset = ends.last_stable_offset;
+        self.high_watermark = ends.high_watermark;
+        self.target.get_or_insert(ends.high_watermark);
     }
 
     /// Whether the comparison with the leader's log is still open, or has failed.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        !self.cursor.is_verified() && (self.is_available || self.cursor.is_doubted())
+        !self.reader.cursor.is_verified() && (self.is_available || self.reader.cursor.is_doubted())
     }
 }
 
@@ -109,14 +116,14 @@ impl BatchReader<'_> {
         mut batches: FetchedBatches,
         bytes_max: usize,
     ) -> Result<(), BatchError> {
-        let mut position = *self.partition.cursor.position();
+        let mut position = *self.partition.reader.cursor.position();
         let mut taken = Ok(());
         while taken.is_ok()
             && self.pending.memory_bytes() < bytes_max
             && let Some(batch) = batches.next()
         {
             taken = batch.and_then(|batch| self.take_batch(batch, &mut position));
-            self.partition.cursor.advance_to(position);
+            self.partition.reader.cursor.advance_to(position);
         }
         let stored = &mut self.topic.partitions[self.index];
         assert_eq!(
@@ -124,7 +131,10 @@ impl BatchReader<'_> {
             "the rows and the position of a table are committed together"
         );
         stored.epoch = position.epoch;
-        stored.last_record = position.last_record.map(|(offset, print)| (offset, print.0));
+        stored.last_record = match position.last_record {
+            Some((offset, Fingerprint::Record(print))) => Some((offset, print.0)),
+            _ => None,
+        };
         taken
     }
 
@@ -174,7 +184,7 @@ impl BatchReader<'_> {
         }
         self.topic.partitions[self.index].offset = record.offset.saturating_add(1);
         if ends_batch {
-            position.last_record = Some((record.offset, record.fingerprint()));
+            position.last_record = Some((record.offset, Fingerprint::Record(record.fingerprint())));
             self.partition.timestamp = record.timestamp;
         }
     }
@@ -192,5 +202,9 @@ impl BatchReader<'_> {
 }
 
 /// A table stops only if the cluster contradicts it for a while.
-const CURSOR_OPTIONS: CursorOptions =
-    CursorOptions { compares_time: false, doubt_ms: 3_000, old_leader_doubt_ms: 30_000 };
+const CURSOR_OPTIONS: CursorOptions = CursorOptions {
+    compares_time: false,
+    believes_leader: false,
+    doubt_ms: 3_000,
+    old_leader_doubt_ms: 30_000,
+};

@@ -9,7 +9,6 @@ mod context;
 mod objects;
 mod stored_table;
 mod upkeep;
-mod fetcher;
 mod cursor;
 mod reader;
 mod writer;

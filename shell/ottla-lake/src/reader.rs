@@ -3,27 +3,27 @@
 //! A poll finds the end of each partition, and has the leader check the position and its epoch (KIP-320). The reads after it go up to
 //! these ends. A partition that fails waits for the next poll, and holds up no other.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_client::copying::description::{POLICY, TOPICS, describe};
 use ottla_client::copying::walk::offsets;
-use ottla_client::cursor::{CursorEvent, CursorStep, Divergence, FetchPoint};
+use ottla_client::cursor::{CursorEvent, Divergence};
+use ottla_client::partition_reader::{ReadLimits, ReadStep};
 use ottla_client::{Error, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::{Env, MonoTime};
 use ottla_iceberg::pending::PendingRecords;
 use ottla_iceberg::position::{PartitionPosition, TopicPosition};
-use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::context::Lake;
 use crate::cursor::{BatchReader, GapRule, TablePartition};
 use crate::error::{LakeError, LakeResult};
-use crate::fetcher::{FETCH_WAIT, FetchKind, LeaderSession, PARTITION_BYTES, TopicFetcher};
 
 pub(crate) struct TopicReader<'a, E: Env> {
     lake: &'a Lake<E>,
     name: &'a Str,
-    fetcher: TopicFetcher<'a, E>,
     partitions: Vec<TablePartition>,
     /// The position after the pending records.
     pub(crate) position: TopicPosition,
@@ -44,13 +44,6 @@ impl<'a, E: Env> TopicReader<'a, E> {
         TopicReader {
             lake,
             name,
-            fetcher: TopicFetcher {
-                client: &lake.client,
-                turns: &lake.leader_turns,
-                name,
-                id: Uuid::default(),
-                leaders: Vec::new(),
-            },
             partitions: Vec::new(),
             position,
             pending: PendingRecords::default(),
@@ -73,66 +66,39 @@ impl<'a, E: Env> TopicReader<'a, E> {
         self.obstacle = None;
         self.polled_ms = self.lake.env.wall_ms();
         self.partitions.iter_mut().for_each(|partition| partition.is_available = false);
-        let mut all = Vec::from_iter(0..self.partitions.len());
-        all.sort_by_key(|index| self.partitions[*index].timestamp);
-        let mut events = Vec::new();
-        for (index, point, answer) in self.fetcher.fetch(self.wanted(&all), FetchKind::Poll).await {
-            match answer {
-                Ok((answer, session)) => events
-                    .push((index, self.accept(index, point, &answer, session, FetchKind::Poll))),
-                Err(error) => self.set_aside(index, error)?,
+        // It does not wait, and gets at most one batch from each leader.
+        let steps =
+            self.take_steps(self.oldest_first(0..self.partitions.len()), 1, Duration::ZERO).await?;
+        for (index, step) in &steps {
+            if let Some(ends) = step.ends {
+                self.partitions[*index].note_ends(ends, self.polled_ms);
             }
         }
-        let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes();
-        self.react_to_all(events, bytes_max).await
+        self.react_to_all(steps, self.pending.memory_bytes() + self.lake.memory.free_bytes())
     }
 
     /// Fetches once. In a backlog, only the partitions with the older records take part, so that all advance through time together.
     pub(crate) async fn read(&mut self) -> LakeResult {
-        let mut wanted = Vec::from_iter(self.unread_partitions());
-        wanted.sort_by_key(|index| self.partitions[*index].timestamp);
+        let mut wanted = self.oldest_first(self.unread_partitions());
         if self.has_backlog {
             wanted.truncate(wanted.len().div_ceil(2));
         }
-        let state = |reader: &Self| {
-            let verified = reader.partitions.iter().filter(|one| one.cursor.is_verified()).count();
-            (reader.wanted(&wanted), verified)
-        };
-        let before = state(self);
-        let answers = self.fetcher.fetch(self.wanted(&wanted), FetchKind::Read).await;
-        let sizes = answers
-            .iter()
-            .filter_map(|(.., answer)| Some(answer.as_ref().ok()?.0.records.as_ref()?.len()));
-        let bytes: usize = sizes.sum();
-        let mut events = Vec::new();
-        for (index, point, answer) in answers {
-            let (answer, session) = match answer {
-                Ok(answer) => answer,
-                Err(error) => {
-                    self.set_aside(index, error)?;
-                    continue;
-                }
-            };
-            let was_checking = !self.partitions[index].cursor.is_verified();
-            let event = self.accept(index, point, &answer, session, FetchKind::Read);
-            let end = self.partitions[index].last_stable_offset.min(answer.last_stable_offset);
-            let is_at_end = end == self.position.partitions[index].offset;
-            // No batch is left to compare. The position never moves for an empty response, which does not prove that records are gone.
-            if was_checking
-                && bytes == 0
-                && self.tombstone_life_ms.is_some()
-                && is_at_end
-                && self.wanted(&[index]) == [(index, point)]
-            {
-                let leader = self.lake.client.leader_view(self.fetcher.leaders[index].1);
-                self.partitions[index].cursor.skip_comparison(leader);
+        let before = self.position.offset_sum();
+        let steps = self.take_steps(wanted.clone(), FETCH_BYTES, FETCH_WAIT).await?;
+        // The ends of a poll hold for the reads after it. If the leader had its doubts then, the first read brings them.
+        for (index, step) in steps.iter().filter(|(_, step)| step.was_checking) {
+            if let Some(ends) = step.ends {
+                self.partitions[*index].note_ends(ends, self.polled_ms);
             }
-            events.push((index, event));
         }
-        let bytes_max = self.pending.memory_bytes() + self.lake.memory.free_bytes().max(1);
+        let bytes: usize = steps.iter().map(|(_, step)| step.bytes).sum();
+        let has_checked = steps.iter().any(|(_, step)| step.has_checked);
         self.has_backlog = bytes >= PARTITION_BYTES as usize / 2;
-        self.react_to_all(events, bytes_max).await?;
-        if state(self) == before {
+        self.react_to_all(
+            steps,
+            self.pending.memory_bytes() + self.lake.memory.free_bytes().max(1),
+        )?;
+        if !has_checked && self.position.offset_sum() == before {
             for index in wanted {
                 let doing = format!(
                     "a read of {} at offset {}",
@@ -145,61 +111,59 @@ impl<'a, E: Env> TopicReader<'a, E> {
         Ok(())
     }
 
-    /// Passes an answer to the partition's cursor.
-    fn accept(
-        &mut self,
-        index: usize,
-        point: FetchPoint,
-        answer: &PartitionData,
-        session: LeaderSession,
-        kind: FetchKind,
-    ) -> CursorEvent {
-        let leader = self.lake.client.leader_view(session.1);
-        let partition = &mut self.partitions[index];
-        if partition.session.replace(session) != partition.session {
-            partition.cursor.reconnect();
-        }
-        partition.is_available = true;
-        partition.cursor.set_compacted(self.tombstone_life_ms.is_some());
-        // The ends of a poll hold for the reads after it. If the leader had its doubts then, the first read brings them.
-        let has_ends = answer.error_code == 0 && answer.diverging_epoch.end_offset < 0;
-        if has_ends && (kind == FetchKind::Poll || !partition.cursor.is_verified()) {
-            partition.note_ends(answer, self.polled_ms);
-        }
-        partition.cursor.accept(point, answer, leader)
+    fn oldest_first(&self, indexes: impl Iterator<Item = usize>) -> Vec<usize> {
+        let mut indexes = Vec::from_iter(indexes);
+        indexes.sort_by_key(|index| self.partitions[*index].timestamp);
+        indexes
     }
 
-    async fn react_to_all(
+    /// Asks the leaders of these partitions, which share `max_bytes`. It sets the partitions aside whose leader does not answer.
+    async fn take_steps(
         &mut self,
-        mut events: Vec<(usize, CursorEvent)>,
-        bytes_max: usize,
-    ) -> LakeResult {
-        let is_lost = |one: &TablePartition| one.cursor.next_step(-1) == CursorStep::FindBounds;
-        let lost = Vec::from_iter(
-            (0..self.partitions.len()).filter(|index| is_lost(&self.partitions[*index])),
-        );
-        if !lost.is_empty() {
-            self.lake.client.forget(self.name);
-            let names = Vec::from_iter(lost.iter().map(|index| self.partition(*index)));
-            let all = self
-                .partitions
-                .iter_mut()
-                .zip(&self.fetcher.leaders)
-                .filter(|(one, _)| is_lost(one));
-            let cursors =
-                all.zip(&names).map(|((one, (_, epoch)), name)| (name, *epoch, &mut one.cursor));
-            events.extend(
-                lost.into_iter().zip(self.lake.client.look_up_for(cursors.collect()).await?),
-            );
+        wanted: Vec<usize>,
+        max_bytes: i32,
+        max_wait: Duration,
+    ) -> LakeResult<Vec<(usize, ReadStep)>> {
+        let mut all = Vec::from_iter(self.partitions.iter_mut().map(Some));
+        let mut by_leader = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+        for index in wanted {
+            let partition = all[index].take().expect("no partition is wanted twice");
+            partition.reader.cursor.set_compacted(self.tombstone_life_ms.is_some());
+            by_leader.entry(partition.leader).or_default().extend([(index, &mut partition.reader)]);
         }
-        for (index, event) in &events {
-            self.partitions[*index].is_available &=
+        let max_bytes = (max_bytes / by_leader.len().max(1) as i32).max(1);
+        let partition_max_bytes = max_bytes.min(PARTITION_BYTES);
+        let limits = ReadLimits {
+            max_bytes,
+            partition_max_bytes,
+            max_wait,
+            isolation: Isolation::ReadCommitted,
+        };
+        let client = &self.lake.client;
+        let reads = by_leader.into_iter().map(async |(leader, (indexes, mut readers))| {
+            (indexes, client.read_from(leader, &mut readers, limits).await)
+        });
+        let mut steps = Vec::new();
+        for (indexes, outcome) in join_all(reads).await {
+            match outcome {
+                Ok(own) => steps.extend(indexes.into_iter().zip(own)),
+                Err(error) => indexes
+                    .into_iter()
+                    .try_for_each(|index| self.set_aside(index, error.clone()))?,
+            }
+        }
+        Ok(steps)
+    }
+
+    fn react_to_all(&mut self, steps: Vec<(usize, ReadStep)>, bytes_max: usize) -> LakeResult {
+        for (index, ReadStep { event, .. }) in &steps {
+            self.partitions[*index].is_available =
                 matches!(event, CursorEvent::Batches(_) | CursorEvent::Checking);
         }
         self.partitions
             .iter_mut()
-            .for_each(|one| one.was_ever_verified |= one.cursor.is_verified());
-        events.into_iter().try_for_each(|(index, event)| self.react(index, event, bytes_max))?;
+            .for_each(|one| one.was_ever_verified |= one.reader.cursor.is_verified());
+        steps.into_iter().try_for_each(|(index, step)| self.react(index, step.event, bytes_max))?;
         if self.partitions.iter().all(|one| one.is_available) && !self.has_more() {
             self.position.caught_up_ms = self.polled_ms;
         }
@@ -227,7 +191,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
                 reader.take(batches, bytes_max).err()
             }
             CursorEvent::Gap(gap) => {
-                self.partitions[index].cursor.move_to(gap.end);
+                self.partitions[index].reader.cursor.move_to(gap.end);
                 self.position.partitions[index] =
                     PartitionPosition::at_start_of(gap.end..first_end);
                 self.position.add_loss(index as i32, gap);
@@ -247,23 +211,20 @@ impl<'a, E: Env> TopicReader<'a, E> {
                 )));
             }
             CursorEvent::Rejected(code) => {
-                return self.set_aside(index, self.fetcher.failure(index, code.code()));
+                return self.set_aside(index, self.partitions[index].reader.failure(code, None));
             }
             CursorEvent::Damaged(error) => Some(error),
         };
         let Some(damage) = damage else { return Ok(()) };
-        let doing = format!("read {partition} after offset {offset}");
-        self.set_aside(
-            index,
-            Error::answer(ErrorCode::CorruptMessage.code(), doing, Some(&damage.to_string())),
-        )
+        let reader = &self.partitions[index].reader;
+        self.set_aside(index, reader.failure(ErrorCode::CorruptMessage, Some(&damage.to_string())))
     }
 
     fn unread_partitions(&self) -> impl Iterator<Item = usize> {
         let is_in_doubt = self.is_in_doubt();
         (0..self.partitions.len()).filter(move |index| {
             let partition = &self.partitions[*index];
-            partition.needs_fetch() && !(is_in_doubt && partition.cursor.is_verified())
+            partition.needs_fetch() && !(is_in_doubt && partition.reader.cursor.is_verified())
         })
     }
 
@@ -341,20 +302,30 @@ impl<'a, E: Env> TopicReader<'a, E> {
                 let count = topic.partitions.len();
                 if known == 0 {
                     if let Some(index) = topic.partitions.iter().position(|one| one.leader < 0) {
-                        return Err(self
-                            .fetcher
-                            .failure(index, ErrorCode::LeaderNotAvailable.code())
-                            .into());
+                        let doing = format!("read {}", self.partition(index));
+                        return Err(Error::answer(
+                            ErrorCode::LeaderNotAvailable.code(),
+                            doing,
+                            None,
+                        )
+                        .into());
                     }
                     self.position = self.first_position(topic.id, count).await?;
                 }
                 self.missing_since = None;
-                self.fetcher.id = topic.id;
-                self.fetcher.leaders =
-                    topic.partitions.iter().map(|one| (one.leader, one.leader_epoch)).collect();
                 self.position.partitions.resize(count, PartitionPosition::at_start_of(0..0));
-                let added = &self.position.partitions[self.partitions.len()..];
-                self.partitions.extend(added.iter().map(TablePartition::new));
+                for (index, one) in topic.partitions.iter().enumerate() {
+                    if index == self.partitions.len() {
+                        let stored = &self.position.partitions[index];
+                        self.partitions.push(TablePartition::new(
+                            self.partition(index),
+                            topic.id,
+                            stored,
+                        ));
+                    }
+                    self.partitions[index].leader = one.leader;
+                    self.partitions[index].reader.leader_epoch = one.leader_epoch;
+                }
                 return Ok(());
             }
         };
@@ -418,7 +389,7 @@ impl<'a, E: Env> TopicReader<'a, E> {
 
     fn set_aside(&mut self, index: usize, error: Error) -> LakeResult {
         self.partitions[index].is_available = false;
-        self.partitions[index].cursor.reconnect();
+        self.partitions[index].reader.reconnect();
         self.lake.client.forget(self.name);
         if !error.is_retriable() {
             return Err(error.into());
@@ -431,18 +402,6 @@ impl<'a, E: Env> TopicReader<'a, E> {
         LakeError::Refused(format!(
             "{finding}. So the topic was created again, restored or truncated (as by an unclean election), or this is another cluster. Its table stays as it is; choose another --to for a new one"
         ))
-    }
-
-    /// The next fetch of each of these partitions, unless its cursor needs the bounds of the log first.
-    fn wanted(&self, indexes: &[usize]) -> Vec<(usize, FetchPoint)> {
-        let point = |&index: &usize| match self.partitions[index]
-            .cursor
-            .next_step(self.fetcher.leaders[index].1)
-        {
-            CursorStep::Fetch(point) => Some((index, point)),
-            CursorStep::FindTime(_) | CursorStep::FindBounds => None,
-        };
-        indexes.iter().filter_map(point).collect()
     }
 
     async fn list_offsets(&self, indexes: &[usize], spec: OffsetSpec) -> Result<Vec<i64>, Error> {
@@ -468,6 +427,9 @@ impl<'a, E: Env> TopicReader<'a, E> {
     }
 }
 
+const FETCH_WAIT: Duration = Duration::from_secs(1);
+const FETCH_BYTES: i32 = 4 << 20;
+const PARTITION_BYTES: i32 = 1 << 20;
 const SETTINGS_EVERY: Duration = Duration::from_secs(60);
 /// A table stops only if the cluster contradicts it for so long.
 const DOUBT: Duration = Duration::from_secs(3);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_client::cursor::{CursorEvent, CursorOptions, CursorStep, Divergence, PartitionCursor};
-use ottla_client::fetching::{FetchPlan, PartitionFetch};
-use ottla_client::{Error, Lane, Result, Target};
+use ottla_client::cursor::{CursorEvent, CursorOptions, Divergence, PartitionCursor};
+use ottla_client::partition_reader::{PartitionReader, ReadLimits, ReadStep};
+use ottla_client::{Error, Isolation, Result};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ pub(crate) struct LeaderReader<E: Env> {
 
 pub(crate) struct SourceCursor {
     route: Arc<CopyRoute>,
-    cursor: PartitionCursor,
+    reader: PartitionReader,
     /// Set while the next records may be in the target already.
     former: Option<FormerCopies>,
     /// The leader has accepted the position, and the session knows that.
@@ -65,7 +65,6 @@ impl<E: Env> LeaderReader<E> {
                     tracing::debug!(%error, leader = self.leader, "the mirror cannot fetch");
                     self.context.outdated.notify_one();
                     (bytes_max, pause) = (FETCH_BYTES_MIN, REST);
-                    self.cursors.iter_mut().for_each(|one| one.cursor.reconnect());
                     continue;
                 }
             };
@@ -73,14 +72,8 @@ impl<E: Env> LeaderReader<E> {
             if pause.is_zero() {
                 bytes_max = next_size(bytes_max, self.context.now().since(began));
             }
-            let answered_at = self.context.now();
             if !parcels.is_empty() && session.send(parcels).await.is_err() {
                 return;
-            }
-            // While no fetch is in flight, the reader would not notice a restart of the leader. So check the logs again after a
-            // long pause.
-            if self.context.now().since(answered_at) > UNWATCHED_MAX {
-                self.cursors.iter_mut().for_each(|one| one.cursor.reconnect());
             }
         }
     }
@@ -88,74 +81,45 @@ impl<E: Env> LeaderReader<E> {
     /// Fetches once, and returns the parcels and the number of fetched bytes.
     async fn next_parcels(&mut self, bytes_max: i32) -> Result<(Vec<Parcel>, usize)> {
         let now = self.context.now();
-        let awake =
-            Vec::from_iter((0..self.cursors.len()).filter(|at| self.cursors[*at].is_awake(now)));
-        if awake.is_empty() {
-            return Ok((Vec::new(), 0));
-        }
-        let wanted =
-            Vec::from_iter(awake.iter().filter_map(|at| self.cursors[*at].next_fetch(bytes_max)));
-        if wanted.len() < awake.len() {
-            return Ok((self.look_up(now).await?, 0));
-        }
+        let mut awake = Vec::from_iter(self.cursors.iter_mut().filter(|one| one.is_awake(now)));
         // The first fetch of a partition does not wait for records.
-        let is_new = awake.iter().any(|at| !self.cursors[*at].is_confirmed);
-        let max_wait = if is_new { Duration::ZERO } else { FETCH_WAIT };
-        let plan = FetchPlan { max_wait, ..FetchPlan::new(wanted, bytes_max) };
-        let answers = self
-            .context
-            .source
-            .fetch_unthrottled((Target::Broker(self.leader), FETCH_LANE), &plan)
-            .await?;
-        let bytes = answers
-            .iter()
-            .flatten()
-            .filter_map(|answer| answer.records.as_ref())
-            .map(|records| records.len())
-            .sum();
-        self.cursors.iter_mut().for_each(|cursor| cursor.has_got_records = false);
-        let mut parcels = Vec::new();
-        for ((at, requested), answer) in awake.iter().zip(&plan.partitions).zip(answers) {
-            let Some(answer) = answer else { continue };
-            let own = &mut self.cursors[*at];
-            let event = own.cursor.accept(
-                requested.point,
-                &answer,
-                self.context.source.leader_view(requested.leader_epoch),
-            );
-            parcels.extend(own.react(&self.context, event, answer.high_watermark));
-        }
+        let is_new = awake.iter().any(|one| !one.is_confirmed);
+        let limits = ReadLimits {
+            max_bytes: bytes_max,
+            partition_max_bytes: bytes_max,
+            max_wait: if is_new { Duration::ZERO } else { FETCH_WAIT },
+            isolation: Isolation::ReadCommitted,
+        };
+        let mut readers = Vec::from_iter(awake.iter_mut().map(|one| &mut one.reader));
+        let steps = self.context.source.read_from(self.leader, &mut readers, limits).await?;
+        let bytes = steps.iter().map(|step| step.bytes).sum();
+        let reactions = awake.into_iter().zip(steps);
+        let mut parcels =
+            Vec::from_iter(reactions.filter_map(|(one, step)| one.react(&self.context, step)));
         // The first partitions of a fetch may fill the response, and only the very first may exceed the size limit. So move the
         // partitions that got records to the end, to give the others a turn.
         self.cursors.sort_by_key(|cursor| cursor.has_got_records);
         for cursor in &mut self.cursors {
+            cursor.has_got_records = false;
             if let Some(fetched_to) = cursor.unmatched_to.take() {
                 parcels.extend(Box::pin(cursor.match_former(&self.context, fetched_to)).await);
             }
         }
         Ok((parcels, bytes))
     }
-
-    /// Answers the cursors that need offsets before they can fetch.
-    async fn look_up(&mut self, now: MonoTime) -> Result<Vec<Parcel>> {
-        let mut awake = Vec::from_iter(self.cursors.iter_mut().filter(|one| one.is_awake(now)));
-        let cursors = awake
-            .iter_mut()
-            .map(|one| (&one.route.source, one.route.leader_epoch(), &mut one.cursor));
-        let events = self.context.source.look_up_for(cursors.collect()).await?;
-        Ok(awake
-            .into_iter()
-            .zip(events)
-            .filter_map(|(one, event)| one.react(&self.context, event, -1))
-            .collect())
-    }
 }
 
 impl SourceCursor {
     pub(crate) fn new(route: Arc<CopyRoute>, position: SourcePosition) -> SourceCursor {
+        let cursor = PartitionCursor::new(position.in_log(), CURSOR_OPTIONS);
         SourceCursor {
+            reader: PartitionReader::new(
+                route.source.clone(),
+                route.source_id,
+                route.leader_epoch(),
+                cursor,
+            ),
             route,
-            cursor: PartitionCursor::new(position.in_log(), CURSOR_OPTIONS),
             former: position.former,
             is_confirmed: false,
             has_got_records: false,
@@ -166,30 +130,17 @@ impl SourceCursor {
     }
 
     fn position(&self) -> SourcePosition {
-        SourcePosition::new(self.cursor.position(), self.former)
+        SourcePosition::new(self.reader.cursor.position(), self.former)
     }
 
     fn is_awake(&self, now: MonoTime) -> bool {
         self.rests_until.is_none_or(|at| at <= now)
     }
 
-    fn next_fetch(&self, max_bytes: i32) -> Option<PartitionFetch> {
-        let leader_epoch = self.route.leader_epoch();
-        let CursorStep::Fetch(point) = self.cursor.next_step(leader_epoch) else { return None };
-        Some(PartitionFetch {
-            partition: self.route.source.clone(),
-            topic_id: self.route.source_id,
-            leader_epoch,
-            point,
-            max_bytes,
-        })
-    }
-
     fn react<E: Env>(
         &mut self,
         context: &MirrorContext<E>,
-        event: CursorEvent,
-        high_watermark: i64,
+        ReadStep { event, ends, .. }: ReadStep,
     ) -> Option<Parcel> {
         let source = &self.route.source;
         let position = self.position();
@@ -228,11 +179,12 @@ impl SourceCursor {
                     }
                     Ok((batches, next)) => {
                         let mut progress = context.progress.lock();
+                        let high_watermark = ends.map_or(-1, |ends| ends.high_watermark);
                         progress.note_end(&self.route, high_watermark, context.now());
                         progress.unblock(&Obstacle::Reading(source.clone()));
                         self.has_got_records = next != position;
                         self.is_confirmed = true;
-                        self.cursor.advance_to(next.in_log());
+                        self.reader.cursor.advance_to(next.in_log());
                         return Some(Parcel { batches, ..self.empty_parcel() });
                     }
                 }
@@ -258,7 +210,7 @@ impl SourceCursor {
     }
 
     fn jump(&mut self, offset: i64) -> Option<Parcel> {
-        self.cursor.move_to(offset);
+        self.reader.cursor.move_to(offset);
         self.is_confirmed = false;
         Some(self.empty_parcel())
     }
@@ -292,8 +244,8 @@ impl SourceCursor {
         match outcome {
             Ok(MatchOutcome::Decided { runs, next, former }) => {
                 context.progress.lock().unblock(&Obstacle::Reading(source));
-                let moved = self.cursor.position().moved_to(next);
-                self.cursor.advance_to(if next == fetched_to.offset {
+                let moved = self.reader.cursor.position().moved_to(next);
+                self.reader.cursor.advance_to(if next == fetched_to.offset {
                     fetched_to.in_log()
                 } else {
                     moved
@@ -315,7 +267,7 @@ impl SourceCursor {
 
     fn rest<E: Env>(&mut self, context: &MirrorContext<E>) {
         self.rests_until = Some(context.now() + REST);
-        self.cursor.reconnect();
+        self.reader.reconnect();
         self.is_confirmed = false;
     }
 }
@@ -334,15 +286,17 @@ pub(crate) fn next_size(bytes: i32, took: Duration) -> i32 {
     }
 }
 
-const FETCH_LANE: Lane = Lane(2);
 const FETCH_WAIT: Duration = Duration::from_millis(500);
-const UNWATCHED_MAX: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_millis(500);
 /// After a fetch with fewer bytes the reader pauses, so that a slow producer does not cause one fetch per record.
 const TRICKLE_BYTES: usize = 8 << 10;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(20);
 /// A deposed leader is fenced long before a minute is over.
-const CURSOR_OPTIONS: CursorOptions =
-    CursorOptions { compares_time: true, doubt_ms: 0, old_leader_doubt_ms: 60_000 };
+const CURSOR_OPTIONS: CursorOptions = CursorOptions {
+    compares_time: true,
+    believes_leader: false,
+    doubt_ms: 0,
+    old_leader_doubt_ms: 60_000,
+};
 /// A partition that has got no record for this long is not being restored.
 const RESTORE_PAUSE_MAX: Duration = Duration::from_secs(30);

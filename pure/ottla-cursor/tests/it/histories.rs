@@ -6,7 +6,7 @@ use ottla_cursor::{
 use ottla_random::SplitMix;
 
 use crate::log::{BatchKind, ModelLog};
-use crate::reader::ModelReader;
+use crate::reader::{Fingerprints, ModelReader};
 
 /// A partition with its reader.
 struct History {
@@ -88,14 +88,18 @@ impl History {
 }
 
 const SEEDS: u64 = 1000;
-const WITH_TIME: CursorOptions =
-    CursorOptions { compares_time: true, doubt_ms: 0, old_leader_doubt_ms: 30_000 };
+const WITH_TIME: CursorOptions = CursorOptions {
+    compares_time: true,
+    believes_leader: false,
+    doubt_ms: 0,
+    old_leader_doubt_ms: 30_000,
+};
 
 #[test]
 fn compaction_retention_and_new_replicas_are_no_divergence() {
     for seed in 0..SEEDS {
         let mut history = History::new(seed, WITH_TIME);
-        history.reader.keeps_fingerprint = seed % 2 == 0;
+        history.reader.fingerprints = Fingerprints::of_seed(seed);
         for _ in 0..100 {
             match history.random.below(12) {
                 0 => history.compact(),
@@ -177,9 +181,9 @@ fn a_reader_repeats_no_record_that_a_truncation_has_left() {
 #[test]
 fn a_restore_within_one_epoch_is_found_by_time_or_by_fingerprint() {
     for seed in 0..SEEDS {
-        let by_time = seed % 2 == 0;
+        let by_time = Fingerprints::of_seed(seed) == Fingerprints::None;
         let mut history = History::new(seed, CursorOptions { compares_time: by_time, ..WITH_TIME });
-        history.reader.keeps_fingerprint = !by_time;
+        history.reader.fingerprints = Fingerprints::of_seed(seed);
         (0..10).for_each(|_| history.write());
         history.finish(seed, true);
         history.truncate();
@@ -225,9 +229,25 @@ fn without_compaction_a_divergence_below_the_log_start_is_reported() {
 }
 
 #[test]
+fn a_truncation_that_compaction_hides_is_reported_only_if_the_leader_is_believed() {
+    for believes_leader in [false, true] {
+        let mut history = History::new(1, CursorOptions { believes_leader, ..Default::default() });
+        (0..2).for_each(|_| history.append(2, BatchKind::Plain));
+        history.reader.catch_up(&history.log);
+        history.log.truncate(1);
+        history.elect();
+        (0..2).for_each(|_| history.append(2, BatchKind::Plain));
+        history.log.batches.remove(1);
+        history.finish(1, believes_leader);
+        let expected = Vec::from_iter(believes_leader.then_some(Divergence::From(2)));
+        assert_eq!(history.reader.divergences, expected);
+    }
+}
+
+#[test]
 fn a_fingerprint_is_compared_in_a_batch_that_begins_below_the_log_start() {
     let mut history = History::new(1, CursorOptions::default());
-    history.reader.keeps_fingerprint = true;
+    history.reader.fingerprints = Fingerprints::OfRecords;
     (0..2).for_each(|_| history.append(2, BatchKind::Plain));
     history.reader.catch_up(&history.log);
     history.log.truncate(1);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_cursor::{
-    CursorEvent, CursorOptions, CursorStep, Divergence, FetchedBatch, FetchedBatches, LeaderView,
-    LogPosition, PartitionCursor,
+    CursorEvent, CursorOptions, CursorStep, Divergence, FetchedBatch, FetchedBatches, Fingerprint,
+    LeaderView, LogPosition, PartitionCursor,
 };
 use ottla_protocol::records::records;
 
@@ -12,18 +12,31 @@ use crate::log::ModelLog;
 
 pub(crate) struct ModelReader {
     pub(crate) cursor: PartitionCursor,
-    pub(crate) keeps_fingerprint: bool,
+    pub(crate) fingerprints: Fingerprints,
     /// The id of the committed record at each offset.
     pub(crate) records: BTreeMap<i64, i64>,
     pub(crate) divergences: Vec<Divergence>,
     pub(crate) now_ms: i64,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fingerprints {
+    None,
+    OfRecords,
+    OfBatches,
+}
+
+impl Fingerprints {
+    pub(crate) fn of_seed(seed: u64) -> Fingerprints {
+        [Fingerprints::None, Fingerprints::OfRecords, Fingerprints::OfBatches][seed as usize % 3]
+    }
+}
+
 impl ModelReader {
     pub(crate) fn new(options: CursorOptions) -> ModelReader {
         ModelReader {
             cursor: PartitionCursor::new(LogPosition::at(0), options),
-            keeps_fingerprint: false,
+            fingerprints: Fingerprints::None,
             records: BTreeMap::new(),
             divergences: Vec::new(),
             now_ms: 0,
@@ -93,8 +106,19 @@ impl ModelReader {
                 if is_committed {
                     assert_eq!(self.records.insert(record.offset, record.timestamp), None);
                 }
-                position.last_record =
-                    self.keeps_fingerprint.then(|| (record.offset, record.fingerprint()));
+                if self.fingerprints == Fingerprints::OfRecords {
+                    position.last_record =
+                        Some((record.offset, Fingerprint::Record(record.fingerprint())));
+                }
+            }
+            if self.fingerprints == Fingerprints::OfBatches
+                && header.next_offset() > position.offset
+            {
+                let fingerprint = Fingerprint::Batch {
+                    leader_epoch: header.partition_leader_epoch,
+                    crc: header.crc,
+                };
+                position.last_record = Some((header.last_offset(), fingerprint));
             }
             self.cursor.advance_to(position);
             self.cursor.advance(&header, header.next_offset());

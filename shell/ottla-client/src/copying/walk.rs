@@ -1,10 +1,8 @@
 //! Reads the committed records of one partition, one by one.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_cursor::{FetchPoint, committed_records};
@@ -162,28 +160,6 @@ pub async fn fetch<E: Env>(
         Error::check(answer.error_code, doing, None).map(|()| answer)
     };
     answered.await.inspect_err(|_| client.forget(&of.topic))
-}
-
-/// Tells one connection from each later one to the same broker. While it stays the same, the broker has not restarted.
-#[derive(Clone)]
-pub struct ConnectionIdentity(Weak<dyn Any + Send + Sync>);
-
-impl ConnectionIdentity {
-    /// Connects if necessary.
-    pub async fn of<E: Env>(
-        client: &Client<E>,
-        target: Target,
-        lane: Lane,
-    ) -> Result<ConnectionIdentity> {
-        let connection: Arc<dyn Any + Send + Sync> = client.connection(target, lane).await?;
-        Ok(ConnectionIdentity(Arc::downgrade(&connection)))
-    }
-}
-
-impl PartialEq for ConnectionIdentity {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.ptr_eq(&other.0)
-    }
 }
 
 pub async fn leader<E: Env>(client: &Client<E>, of: &TopicPartition) -> Result<Target> {

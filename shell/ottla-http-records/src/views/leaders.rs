@@ -10,18 +10,15 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use ottla_broker::callers::HttpCaller;
-use ottla_client::client::Target;
+use ottla_client::cursor::{CursorOptions, LogPosition, PartitionCursor};
 use ottla_client::offsets::FoundOffset;
+use ottla_client::partition_reader::PartitionReader;
 use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_http::error::HttpError;
 use ottla_http::started::StartedNode;
 use ottla_http::work;
-use ottla_protocol::messages::OffsetForLeaderEpochRequest;
-use ottla_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
 
 use super::progress::{PartitionProgress, Round};
 use super::registry::ViewRegistry;
@@ -173,11 +170,10 @@ impl LeaderWatch<'_> {
                     own.leader_epoch = end.leader_epoch;
                 }
                 None => partitions.push(PartitionProgress {
-                    position: start.offset,
+                    position: LogPosition::at(start.offset),
                     load_end: load_ends.get(index).map_or(0, |end| end.offset),
                     log_start_offset: start.offset,
                     leader_epoch: end.leader_epoch,
-                    record_epoch: -1,
                     open_transaction_offset: None,
                 }),
             }
@@ -211,51 +207,27 @@ impl LeaderWatch<'_> {
 
     /// Checks that the log of a new leader has all that the view has read (KIP-320).
     ///
-    /// After an unclean election, the new leader may lack records, and give their offsets to others. The view would then keep
-    /// values that no longer exist, and skip the new ones. So the loader applies no record of a later epoch before this check has
-    /// passed.
+    /// After an unclean election, the new leader may lack records, and give their offsets to others. The loader's consumer finds
+    /// that out with its next fetch. But a view that is ahead of the new log would complete this round before, and serve values that
+    /// no longer exist as fresh.
     async fn check_truncation(&self, index: usize, new_epoch: i32) -> Result<(), RoundFailure> {
         let partition = TopicPartition::new(&self.view.topic.name, index as i32);
-        let leader_epoch = self
-            .view
-            .state
-            .read()
-            .progress
-            .partitions
-            .get(index)
-            .map_or(-1, |own| own.leader_epoch);
-        if new_epoch < leader_epoch {
+        let Some(own) = self.view.state.read().progress.partitions.get(index).copied() else {
+            return Ok(());
+        };
+        if new_epoch < own.leader_epoch {
             return Err(RoundFailure::Unanswered(format!(
                 "a former leader of {partition} answers"
             )));
         }
-        let asked = OffsetForLeaderPartition {
-            partition: partition.partition,
-            current_leader_epoch: new_epoch,
-            leader_epoch,
-            ..Default::default()
-        };
-        let topic = OffsetForLeaderTopic {
-            topic: partition.topic.clone(),
-            partitions: vec![asked],
-            ..Default::default()
-        };
-        let request = OffsetForLeaderEpochRequest {
-            replica_id: -1,
-            topics: vec![topic],
-            ..Default::default()
-        };
-        let leader = Target::Broker(self.leader_of(partition.partition).unwrap_or(-1));
-        let response = self.admin.client().retry(leader, &request, |_| Ok(())).await?;
-        let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let Some(answer) = answers.find(|answer| answer.error_code == 0) else {
-            return Err(RoundFailure::Unanswered(format!("the leader of {partition} is changing")));
-        };
-        let own = self.view.state.read().progress.partitions.get(index).copied();
-        if own.is_some_and(|own| {
-            own.position > answer.end_offset.max(own.log_start_offset)
-                || own.record_epoch > answer.leader_epoch
-        }) {
+        let leader = self.leader_of(partition.partition).unwrap_or(-1);
+        let mut cursor = PartitionCursor::new(
+            own.position,
+            CursorOptions { believes_leader: true, ..CursorOptions::default() },
+        );
+        cursor.set_compacted(true);
+        let reader = PartitionReader::new(partition.clone(), self.view.topic.id, new_epoch, cursor);
+        if self.admin.client().has_diverged(leader, reader).await? {
             let cause = format!("the new leader of {partition} may lack records");
             return Err(RoundFailure::Interrupted(Interruption::Reload(cause)));
         }

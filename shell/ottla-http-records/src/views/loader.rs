@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_broker::callers::HttpCaller;
+use ottla_client::cursor::LogPosition;
 use ottla_client::{
     Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicPartition,
 };
@@ -113,7 +114,7 @@ struct Loader<'a> {
 
 impl Loader<'_> {
     async fn run(&mut self, has_reconnected: &AtomicBool) -> Result<Infallible, Interruption> {
-        self.wait_for(|state| !state.progress.partitions.is_empty()).await;
+        self.wait_for_first_round().await;
         loop {
             if has_reconnected.swap(false, SeqCst) {
                 self.client = self.node.client(&HttpCaller::view_reader());
@@ -129,7 +130,6 @@ impl Loader<'_> {
             }
             let mut fault = match self.poll().await {
                 Ok(records) => {
-                    self.wait_for_epochs(&records).await;
                     let keys = self.decode_keys(&records).await?;
                     work::aside(records.len() > QUICK_RECORDS_MAX, || self.apply(&records, &keys))?;
                     reading::check_readable(&self.consumer).err()
@@ -156,7 +156,7 @@ impl Loader<'_> {
             self.partitions = (0..known.len()).map(partition).collect();
             self.consumer.assign(self.partitions.iter().cloned());
             for (partition, own) in self.partitions.iter().zip(known).skip(assigned) {
-                self.consumer.seek(partition, own.position)?;
+                self.consumer.seek_to_position(partition, own.position)?;
             }
         }
         Ok(())
@@ -173,27 +173,11 @@ impl Loader<'_> {
         reading::poll(&mut self.consumer, (self.node, &owner), Duration::ZERO).await
     }
 
-    /// Waits until the log of each record's leader has been checked for truncation.
-    async fn wait_for_epochs(&self, records: &[ConsumedRecord]) {
-        self.wait_for(|state| {
-            let partitions = &state.progress.partitions;
-            records.iter().all(|record| {
-                let own = partitions.get(record.partition as usize);
-                own.is_some_and(|own| record.leader_epoch <= own.leader_epoch)
-            })
-        })
-        .await;
-    }
-
     /// The wait has no limit of its own: the view ends if the leaders do not answer.
-    async fn wait_for(&self, is_reached: impl Fn(&ViewState) -> bool) {
+    async fn wait_for_first_round(&self) {
         let mut progressed = self.view.progressed.subscribe();
-        while !is_reached(&self.view.state.read()) {
-            self.view.round_wanted.notify_one();
+        while self.view.state.read().progress.partitions.is_empty() {
             let _sender_is_in_the_view = progressed.changed().await;
-            if !is_reached(&self.view.state.read()) {
-                self.node.env.sleep(FAULT_PAUSE).await;
-            }
         }
     }
 
@@ -222,10 +206,10 @@ impl Loader<'_> {
             && state.keys.has_forgotten()
         {
             for (partition, own) in self.partitions.iter().zip(&mut state.progress.partitions) {
-                self.first_pass_ends.push(own.position);
-                own.load_end = own.position;
-                own.position = own.log_start_offset;
-                self.consumer.seek(partition, own.position)?;
+                self.first_pass_ends.push(own.position.offset);
+                own.load_end = own.position.offset;
+                own.position = LogPosition::at(own.log_start_offset);
+                self.consumer.seek_to_position(partition, own.position)?;
             }
         }
         Ok(())
@@ -245,15 +229,8 @@ impl Loader<'_> {
         let before = (state.progress.is_loaded(), state.progress.completed_round);
         let mut counts = vec![0; self.partitions.len()];
         for (record, decoded) in records.iter().zip(keys) {
-            let &ConsumedRecord { partition, offset, timestamp, leader_epoch, .. } = record;
-            let own = &mut state.progress.partitions[partition as usize];
-            // Leader epochs never fall within one log, so a lower epoch means that the log was replaced. The first read of the
-            // topic is exempt, because a restored or migrated log may have epochs in any order.
-            if before.0 && leader_epoch < own.record_epoch {
-                self.view.subscribers.announce(&state.keys, last_change);
-                return Err(Interruption::Reload(format!("partition {partition} has another log")));
-            }
-            own.record_epoch = leader_epoch;
+            let &ConsumedRecord { partition, offset, timestamp, .. } = record;
+            let own = &state.progress.partitions[partition as usize];
             counts[partition as usize] += 1;
             // Skip records without a key. A topic may have them from the time before it was compacted, and the log cleaner drops
             // them too.
@@ -281,7 +258,7 @@ impl Loader<'_> {
         }
         self.view.subscribers.announce(&state.keys, last_change);
         for (index, partition) in self.partitions.iter().enumerate() {
-            if let Some(position) = self.consumer.position(partition) {
+            if let Some(position) = self.consumer.log_position(partition) {
                 state.progress.advance(index, position, counts[index]);
             }
             state.progress.partitions[index].open_transaction_offset =

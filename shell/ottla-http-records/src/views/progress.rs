@@ -7,19 +7,18 @@
 
 use std::collections::VecDeque;
 
+use ottla_client::cursor::LogPosition;
 use ottla_env::MonoTime;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PartitionProgress {
-    /// The next offset to read. It also passes markers, aborted records and the gaps that compaction has left.
-    pub(super) position: i64,
+    /// It also passes markers, aborted records and the gaps that compaction has left.
+    pub(super) position: LogPosition,
     /// The view's first read of the partition is complete once `position` reaches this offset.
     pub(super) load_end: i64,
     pub(super) log_start_offset: i64,
     /// The leader epoch that was last checked for truncation. The view's records are known to be in the log of that epoch's leader.
     pub(super) leader_epoch: i32,
-    /// The leader epoch of the last record, or -1.
-    pub(super) record_epoch: i32,
     /// The first offset of the oldest open transaction, according to the latest fetch.
     pub(super) open_transaction_offset: Option<i64>,
 }
@@ -51,13 +50,13 @@ impl ViewProgress {
     }
 
     fn offsets_to_load(&self) -> i64 {
-        self.partitions.iter().map(|one| (one.load_end - one.position).max(0)).sum()
+        self.partitions.iter().map(|one| (one.load_end - one.position.offset).max(0)).sum()
     }
 
     /// Notes that the view has read up to `position`, and has found `records` records on the way.
-    pub(super) fn advance(&mut self, partition: usize, position: i64, records: i64) {
+    pub(super) fn advance(&mut self, partition: usize, position: LogPosition, records: i64) {
         let own = &mut self.partitions[partition];
-        self.has_skipped |= position - own.position > records;
+        self.has_skipped |= position.offset - own.position.offset > records;
         own.position = position;
     }
 
@@ -101,7 +100,7 @@ impl ViewProgress {
         let index = self.first_lagging(self.pending.front()?)?;
         Some(format!(
             "it has read partition {index} only up to offset {}",
-            self.partitions[index].position
+            self.partitions[index].position.offset
         ))
     }
 
@@ -110,8 +109,8 @@ impl ViewProgress {
         let round = self.pending.iter().find(|round| round.number >= number)?;
         let index = self.first_lagging(round)?;
         let mut partitions = self.partitions.iter().zip(&round.high_watermarks);
-        partitions.all(|(own, end)| own.position >= *end || Some(own.position) == own.open_transaction_offset).then(|| {
-            let position = self.partitions[index].position;
+        partitions.all(|(own, end)| own.position.offset >= *end || Some(own.position.offset) == own.open_transaction_offset).then(|| {
+            let position = self.partitions[index].position.offset;
             format!("a transaction is open at offset {position} of partition {index}, and hides the later records")
         })
     }
@@ -120,7 +119,7 @@ impl ViewProgress {
         self.partitions
             .iter()
             .zip(&round.high_watermarks)
-            .position(|(own, end)| own.position < *end)
+            .position(|(own, end)| own.position.offset < *end)
     }
 }
 
@@ -132,11 +131,10 @@ mod tests {
 
     fn progress(load_ends: [i64; 2]) -> ViewProgress {
         let partition = |load_end| PartitionProgress {
-            position: 0,
+            position: LogPosition::at(0),
             load_end,
             log_start_offset: 0,
             leader_epoch: 0,
-            record_epoch: -1,
             open_transaction_offset: None,
         };
         ViewProgress { partitions: load_ends.map(partition).into(), ..ViewProgress::default() }
@@ -154,7 +152,7 @@ mod tests {
         }
         let mut completed = Vec::new();
         for (partition, position) in [(0, 3), (1, 5), (0, 199), (0, 200)] {
-            progress.advance(partition, position, 0);
+            progress.advance(partition, LogPosition::at(position), 0);
             progress.complete_rounds();
             completed.push(progress.completed_round);
         }
@@ -173,13 +171,13 @@ mod tests {
     #[test]
     fn only_a_gap_after_the_load_may_hide_a_tombstone() {
         let mut progress = progress([10, 0]);
-        progress.advance(0, 10, 2);
+        progress.advance(0, LogPosition::at(10), 2);
         assert_eq!((progress.is_loaded(), progress.skipping_since()), (true, None));
         progress.add_round(round(1, [10, 0]));
         progress.complete_rounds();
-        progress.advance(0, 12, 2);
+        progress.advance(0, LogPosition::at(12), 2);
         assert_eq!(progress.skipping_since(), None);
-        progress.advance(0, 15, 2);
+        progress.advance(0, LogPosition::at(15), 2);
         assert_eq!(progress.skipping_since(), Some(MonoTime(1)));
     }
 }
