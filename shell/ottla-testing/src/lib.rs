@@ -205,7 +205,7 @@ fn attach_schemas(broker: &mut Broker<OsEnv>) {
 /// A server goes on with a difference. Here it is an error, because the test relies on the files.
 #[cfg(feature = "apply")]
 async fn apply_files(broker: &Broker<OsEnv>) -> Result<(), String> {
-    use ottla_tools::commands::apply::{StartupApply, StartupSources};
+    use ottla_apply::{StartupApply, StartupSources};
     let callers = broker.callers();
     let files = callers.config().ottla.apply_files.iter().map(Into::into).collect();
     let mut apply = StartupApply::new(StartupSources { files, ..StartupSources::default() })?;

@@ -4,16 +4,14 @@
 //! only the Kafka protocol and the schema registry's HTTP API.
 
 use clap::ValueEnum;
+use ottla_admin::{CommandResult, Failure};
 
-use crate::exit::Exit;
 #[cfg(feature = "commands")]
 use crate::{position, template, text_input};
 
-mod failure;
 mod profiles;
 mod login;
 mod connection;
-mod principals;
 #[cfg(feature = "commands")]
 mod registry;
 #[cfg(feature = "commands")]
@@ -24,8 +22,6 @@ pub mod record_json;
 pub mod table;
 #[cfg(feature = "commands")]
 mod stall;
-#[cfg(feature = "commands")]
-mod full_status;
 
 #[cfg(feature = "commands")]
 pub mod acl;
@@ -71,13 +67,9 @@ pub mod user;
 pub mod apply;
 
 pub use connection::ClusterFlags;
-use failure::Failure;
 pub use login::security as client_security;
 #[cfg(feature = "commands")]
 pub use registry::{RegistryFlags, SchemaLookup};
-
-/// The result of a command: the exit code of the program, or the reason why the command failed.
-type CommandResult<T = Exit> = Result<T, Failure>;
 
 /// Format of the results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]

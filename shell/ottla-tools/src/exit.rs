@@ -1,32 +1,27 @@
-//! Exit codes. Scripts test for them, so their numbers must not change.
+//! Ends a command with its exit code, and with the reason if it has failed.
 
 use std::process::ExitCode;
 
+pub use ottla_admin::Exit;
+use ottla_admin::Failure;
+use ottla_protocol::ErrorCode;
+
 use crate::output;
 
-/// Result of a command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
-pub enum Exit {
-    Done = 0,
-    Failed = 1,
-    /// Wrong flags or arguments; clap exits with the same code.
-    Usage = 2,
-    CannotConnect = 3,
-    Denied = 4,
-    NotFound = 5,
-    TimedOut = 6,
-    /// `apply --exit-code` has found that the cluster differs from its file.
-    Differs = 7,
-    /// A bug in Ottla. Rust programs exit with this code after a panic.
-    Panicked = 101,
-    Interrupted = 130,
+/// The exit code of the process.
+pub fn code(exit: Exit) -> ExitCode {
+    // A script takes exit code 0 to mean that the output is complete, so a failed write must change the code.
+    let is_cut = exit == Exit::Done && output::has_failed();
+    ExitCode::from(if is_cut { Exit::Failed } else { exit } as u8)
 }
 
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
-        // A script takes exit code 0 to mean that the output is complete, so a failed write must change the code.
-        let is_cut = exit == Exit::Done && output::has_failed();
-        ExitCode::from(if is_cut { Exit::Failed } else { exit } as u8)
+/// Writes the reason to standard error, and returns the exit code.
+pub(crate) fn report(failure: Failure) -> Exit {
+    output::eprint_line(&format!("error: {}", failure.text()));
+    if failure.is(ErrorCode::SaslAuthenticationFailed) {
+        output::eprint_line(
+            "note: the login comes from --command-config FILE, or from the profile",
+        );
     }
+    failure.exit()
 }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 use ottla_client::NodeBuild;
-use ottla_tools::exit::Exit;
+use ottla_tools::exit::{self, Exit};
 use ottla_tools::{commands, output};
 
 mod cli;
@@ -50,7 +50,7 @@ pub fn main() -> ExitCode {
     ottla_env::os::end_process_on_panic(Exit::Panicked as i32, logging::report);
     NodeBuild::name_own_commit(env!("OWN_COMMIT"));
     if let Some(exit) = server_scripts::run().or_else(drop_in::run_schema_registry) {
-        return exit.into();
+        return exit::code(exit);
     }
     manuals::complete();
     let cli = match commands::scripts::dispatch(std::env::args_os().collect()) {
@@ -59,7 +59,7 @@ pub fn main() -> ExitCode {
             kafka_flags::parse(line).unwrap_or_else(|error| features::refuse_line(&error))
         }
     };
-    run(cli).into()
+    exit::code(run(cli))
 }
 
 fn run(cli: Cli) -> Exit {

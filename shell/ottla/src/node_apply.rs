@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_apply::{LocalRegistry, StartupApply, StartupSources};
 use ottla_broker::Broker;
 use ottla_broker::apply_status::ApplyStatus;
 use ottla_broker::callers::HttpCaller;
@@ -11,7 +12,6 @@ use ottla_config::BrokerConfig;
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_http::Extensions;
-use ottla_tools::commands::apply::{LocalRegistry, StartupApply, StartupSources};
 use ottla_tools::output::escape_control;
 
 pub(crate) struct NodeApply(StartupApply);

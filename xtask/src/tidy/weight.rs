@@ -9,7 +9,7 @@ const SCHEMA_LIBRARIES: &[&str] = &["ottla-schema", "ottla-table", "referencing"
 const REGISTRY: &[&str] = &["ottla-registry"];
 const SCHEMA_USERS: &[&str] = &["ottla-http-registry", "ottla-http-proxy", "ottla-mirror"];
 const CONSOLE: &[&str] = &["ottla-http-console", "ottla-console", "askama"];
-const TOOLS: &[&str] = &["ratatui-core", "hdrhistogram"];
+const TOOLS: &[&str] = &["ottla-apply", "ottla-webhook", "ratatui-core", "hdrhistogram"];
 const BACKUP: &[&str] = &["ottla-backup", "object_store"];
 const LAKE: &[&str] = &["ottla-lake", "parquet"];
 const BINARY: &[&str] = &["ottla-http", "ottla-tools", "clap"];
@@ -19,10 +19,11 @@ const PARTS: [&[&str]; 9] =
 
 /// Each entry has a package, its enabled features, and the optional parts that this build must contain. It must contain no other
 /// part.
-const BUILDS: [(&str, &str, &[&[&str]]); 10] = [
+const BUILDS: [(&str, &str, &[&[&str]]); 11] = [
     ("ottla-broker", "", &[]),
     ("ottla-testing", "default", &[]),
     ("ottla-testing", "schemas", &[&["ottla-schema", "referencing", "protox"], REGISTRY]),
+    ("ottla-testing", "apply", &[&["ottla-apply", "ottla-schema", "referencing", "protox"]]),
     ("ottla", "", &[BINARY]),
     ("ottla", "tools", &[BINARY, SCHEMA_LIBRARIES, TOOLS]),
     ("ottla", "backup", &[BINARY, SCHEMA_LIBRARIES, TOOLS, BACKUP]),

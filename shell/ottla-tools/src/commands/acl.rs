@@ -9,10 +9,10 @@ use ottla_env::os::OsEnv;
 use serde_json::Value;
 
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 
-pub(super) mod flags;
+mod flags;
 
 use flags::{AclGrant, AclSearch};
 
@@ -83,7 +83,7 @@ fn list(flags: &FindAcls) -> Exit {
 fn add(flags: &AddAcls, permission: AclPermission) -> Exit {
     let acls = match flags.grant.acls(permission) {
         Ok(acls) => acls,
-        Err(message) => return Failure::Input(message).report(),
+        Err(message) => return exit::report(Failure::Input(message)),
     };
     flags.connection.run(|client| async move {
         Admin::new(client).create_acls(&acls).await?;
@@ -95,8 +95,9 @@ fn add(flags: &AddAcls, permission: AclPermission) -> Exit {
 fn delete(flags: &FindAcls, dry_run: bool) -> Exit {
     let filters = flags.search.filters();
     if filters.iter().any(|filter| filter.principal.is_none() && filter.names.is_none()) {
-        return Failure::Input("name the user or the resource whose ACLs to delete".into())
-            .report();
+        return exit::report(Failure::Input(
+            "name the user or the resource whose ACLs to delete".into(),
+        ));
     }
     flags.connection.run(|client| async move {
         let admin = Admin::new(client);

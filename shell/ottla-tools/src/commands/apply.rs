@@ -4,49 +4,19 @@
 //! end it compares again, so that exit code 0 means that the cluster has the declared state.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
+use ottla_apply::{
+    ApplyRun, ClusterState, Declaration, Execution, ExecutionMode, Plan, PlanOptions, SchemaPlan,
+    files, lockout, remaining_rights,
+};
 use ottla_client::Admin;
-use ottla_env::Env;
 use ottla_env::os::OsEnv;
 
-use super::registry::{RegistryClient, RegistryFlags};
+use super::registry::{RegistryFinder, RegistryFlags};
 use super::{ClusterFlags, CommandResult, Failure};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output::{self, escape_control};
-
-mod yaml;
-mod declaration;
-mod own_format;
-mod strimzi;
-mod create_topics;
-mod files;
-
-mod change;
-mod data_loss;
-mod cluster_state;
-mod ownership;
-mod defaults;
-mod plan;
-mod lockout;
-mod remaining_rights;
-mod schemas;
-mod execution;
-mod export;
-mod startup;
-
-#[cfg(test)]
-mod tests;
-
-use cluster_state::ClusterState;
-use declaration::Declaration;
-use execution::{Execution, ExecutionMode};
-use plan::{Plan, PlanOptions};
-use schemas::SchemaPlan;
-pub use startup::{ApplyOutcome, StartupApply, StartupSources};
-
-pub use super::registry::LocalRegistry;
 
 /// `ottla apply ...`
 #[derive(Debug, Args)]
@@ -89,26 +59,26 @@ pub struct Apply {
 
 pub fn run(flags: &Apply) -> Exit {
     if flags.export {
-        return flags.connection.administer(export::print, flags);
+        return flags.connection.administer(export, flags);
     }
     let mut declared = files::read(&flags.files);
     declared.read_bare_headings(flags.exact);
     print_lines("warning", &declared.warnings);
     if !declared.errors.is_empty() {
-        return refuse(&declared.errors).report();
+        return exit::report(refuse(&declared.errors));
     }
     flags.connection.run(|client| async move { apply(&Admin::new(client), flags, &declared).await })
 }
 
 async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> CommandResult {
-    let state = read_state(admin, declared, flags).await?;
-    let Plan { changes, mut errors, notes, extras, .. } =
-        Plan::new(declared, &state, &flags.plan_options());
+    let run = flags.to_run(admin);
+    let state = run.read_state(declared).await?;
+    let Plan { changes, mut errors, notes, extras, .. } = Plan::new(declared, &state, &run.options);
     let mut registry = None;
     let mut schemas = SchemaPlan::default();
     if !declared.subjects.is_empty() {
         let named =
-            RegistryClient::new(admin.client().env().clone(), &flags.registry, &flags.connection)?;
+            RegistryFinder::new(admin.client().env().clone(), &flags.registry, &flags.connection)?;
         schemas = SchemaPlan::new(
             registry.insert(named.located(&flags.connection, true).await?),
             declared,
@@ -128,7 +98,7 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
     print_lines("warning", &remaining_rights::of_last_acls(admin, &state, &changes).await?);
     errors.append(&mut schemas.errors);
     let mode = if flags.dry_run { ExecutionMode::DryRun } else { ExecutionMode::Validate };
-    let validation = Execution { admin, mode };
+    let validation = Execution { admin, mode, progress: output::eprint_line };
     match validation.run(&changes).await {
         // A user who may only read can still compare.
         Err(Failure::Denied(text)) if flags.exit_code => {
@@ -168,7 +138,7 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
         if let Some(registry) = &registry {
             schemas.carry_out(registry).await?;
         }
-        carry_out(admin, declared, flags, &changes).await
+        run.carry_out(declared, &changes).await
     };
     applying.await.inspect_err(|_| {
         output::eprint_line("note: a part of the plan may be done; the next run does the rest")
@@ -177,101 +147,30 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
     Ok(Exit::Done)
 }
 
-async fn carry_out(
-    admin: &Admin<OsEnv>,
-    declared: &Declaration,
-    flags: &Apply,
-    changes: &[change::PlanStep],
-) -> CommandResult<()> {
-    // The new ACLs may hide things from the caller, so all else is confirmed before them.
-    let (others, acls) = changes.split_at(changes.partition_point(|step| !step.change.is_acl()));
-    let execution = Execution { admin, mode: ExecutionMode::CarryOut };
-    execution.run(others).await?;
-    confirm(admin, declared, flags, |change| !change.is_acl()).await?;
-    execution.run(acls).await?;
-    if flags.allow_lockout || acls.is_empty() {
-        return Ok(());
-    }
-    let only_acls = Declaration {
-        acls: declared.acls.clone(),
-        principals: declared.principals.clone(),
-        has_bare_acls: declared.has_bare_acls,
-        ..Declaration::default()
-    };
-    confirm(admin, &only_acls, flags, |_| true).await?;
-    warn_of_hidden(admin, declared).await;
-    Ok(())
+async fn export(admin: &Admin<OsEnv>, flags: &Apply) -> CommandResult {
+    let state = ClusterState::read(admin, None).await?;
+    let finder =
+        RegistryFinder::new(admin.client().env().clone(), &flags.registry, &flags.connection)?;
+    let registry =
+        if flags.no_schemas { None } else { finder.located_if_used(Some(admin.client())).await? };
+    let warn = |text: &str| output::eprint_line(&format!("warning: {text}"));
+    output::print(&ottla_apply::export(admin, &state, registry.as_ref(), warn).await?);
+    Ok(Exit::Done)
 }
 
 impl Apply {
-    fn plan_options(&self) -> PlanOptions<'_> {
-        PlanOptions {
-            prune: &self.prune,
-            is_exact: self.exact,
-            allows_data_loss: self.allow_data_loss,
-            resets_passwords: self.reset_passwords,
-        }
-    }
-}
-
-async fn read_state(
-    admin: &Admin<OsEnv>,
-    declared: &Declaration,
-    flags: &Apply,
-) -> CommandResult<ClusterState> {
-    let mut state = ClusterState::read(admin, Some(declared)).await?;
-    if !flags.allow_data_loss {
-        state.find_dead_letters(admin, &flags.prune).await?;
-    }
-    if flags.exact {
-        defaults::read(admin, declared, &mut state).await?;
-    }
-    Ok(state)
-}
-
-/// With `allow.everyone.if.no.acl.found`, the first ACL on a resource closes it to the caller too.
-async fn warn_of_hidden(admin: &Admin<OsEnv>, declared: &Declaration) {
-    let is_hidden = match ClusterState::read(admin, Some(declared)).await {
-        Ok(state) => {
-            declared.topics.iter().flatten().any(|(name, _)| !state.topics.contains_key(name))
-        }
-        Err(failure) => failure.exit() == Exit::Denied,
-    };
-    if is_hidden {
-        output::eprint_line(
-            "warning: the new ACLs hide a part of the declared state from you, so your next run will fail; allow yourself describe and describe-configs on it",
-        );
-    }
-}
-
-/// Waits until the brokers show the changes. Another run at the same time may have made other ones.
-async fn confirm(
-    admin: &Admin<OsEnv>,
-    declared: &Declaration,
-    flags: &Apply,
-    is_done: impl Fn(&change::Change) -> bool,
-) -> CommandResult<()> {
-    const PAUSE: Duration = Duration::from_millis(200);
-    let env = admin.client().env();
-    let deadline = env.now() + flags.connection.time_limit();
-    loop {
-        let state = read_state(admin, declared, flags).await?;
-        let plan = Plan::new(
-            declared,
-            &state,
-            &PlanOptions { resets_passwords: false, ..flags.plan_options() },
-        );
-        let left =
-            plan.changes.iter().filter(|step| is_done(&step.change)).map(ToString::to_string);
-        match left.chain(plan.errors).next() {
-            None => return Ok(()),
-            Some(left) if env.now() >= deadline => {
-                return Err(Failure::Other(format!(
-                    "the cluster still differs from the files: {}",
-                    escape_control(&left)
-                )));
-            }
-            Some(_) => env.sleep(PAUSE).await,
+    fn to_run<'a>(&'a self, admin: &'a Admin<OsEnv>) -> ApplyRun<'a> {
+        ApplyRun {
+            admin,
+            options: PlanOptions {
+                prune: &self.prune,
+                is_exact: self.exact,
+                allows_data_loss: self.allow_data_loss,
+                resets_passwords: self.reset_passwords,
+            },
+            allows_lockout: self.allow_lockout,
+            time_limit: self.connection.time_limit(),
+            report: output::eprint_line,
         }
     }
 }

@@ -9,7 +9,7 @@ use ottla_env::os::OsEnv;
 
 use super::profiles::{ConnectionProfile, ProfileFile};
 use super::{CommandResult, Failure, login};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::{output, units};
 
 /// How to reach the cluster.
@@ -60,7 +60,7 @@ impl ClusterFlags {
     {
         match ottla_env::os::run(Some(WORKERS), work) {
             Ok(Ok(exit)) => exit,
-            Ok(Err(failure)) => failure.report(),
+            Ok(Err(failure)) => exit::report(failure),
             Err(error) => {
                 output::eprint_line(&format!("error: cannot start: {error}"));
                 Exit::Failed

@@ -18,7 +18,7 @@ use ottla_protocol::Str;
 
 use super::decoding::{DecodedPart, JsonStyleFlag, RecordDecoder};
 use super::position::{self, Position};
-use super::registry::{RegistryClient, RegistryFlags};
+use super::registry::{RegistryFinder, RegistryFlags};
 use super::stall::{StallWatch, without_coordinator};
 use super::template::Template;
 use super::{ClusterFlags, CommandResult, Failure, Format, record_json};
@@ -253,7 +253,7 @@ fn decoder(client: &Client<OsEnv>, flags: &Consume) -> CommandResult<Option<Reco
     if flags.raw || !is_needed && !flags.is_interactive() {
         return Ok(None);
     }
-    match RegistryClient::new(client.env().clone(), &flags.registry, &flags.connection) {
+    match RegistryFinder::new(client.env().clone(), &flags.registry, &flags.connection) {
         Ok(registry) => {
             Ok(Some(RecordDecoder::new(registry, client.clone(), flags.json_style, is_needed)))
         }

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::ValueEnum;
+use ottla_admin::registry::FetchedSchema;
 use ottla_client::{Client, ConsumedRecord};
 use ottla_env::os::OsEnv;
 use ottla_schema::framing::{self, RecordPart, SchemaIdentifier};
 use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
 use ottla_schema::{JsonStyle, ParsedSchema, TypedJson};
 
-use super::registry::{FetchedSchema, RegistryClient, schema_route};
+use super::registry::{RegistryFinder, schema_route};
 use super::{CommandResult, Failure};
 use crate::output;
 
@@ -50,7 +51,7 @@ pub(super) enum SchemaIdLocation {
 
 pub(super) struct RecordDecoder {
     /// The registry's client. It becomes `None` if the registry fails and the user has not explicitly asked for decoding.
-    registry: Option<RegistryClient>,
+    registry: Option<RegistryFinder>,
     /// Used to find the registry's address before the first schema is needed.
     client: Client<OsEnv>,
     style: JsonStyle,
@@ -71,16 +72,16 @@ impl RecordDecoder {
     /// If the user has asked for decoding (`is_asked_for`), a failure of the registry ends the command. Otherwise the records are
     /// printed undecoded after such a failure.
     pub(super) fn new(
-        mut registry: RegistryClient,
+        mut finder: RegistryFinder,
         client: Client<OsEnv>,
         style_flag: JsonStyleFlag,
         is_asked_for: bool,
     ) -> Self {
         if !is_asked_for {
-            registry.timeout = registry.timeout.min(UNASKED_WAIT_MAX);
+            finder.registry.timeout = finder.registry.timeout.min(UNASKED_WAIT_MAX);
         }
         Self {
-            registry: Some(registry),
+            registry: Some(finder),
             client,
             schema_bytes: 0,
             style: style_flag.into(),
@@ -146,11 +147,11 @@ impl RecordDecoder {
     }
 
     async fn fetch(&mut self, route: &str) -> CommandResult<()> {
-        let Some(registry) = self.registry.take_if(|_| !self.schemas.contains_key(route)) else {
+        let Some(finder) = self.registry.take_if(|_| !self.schemas.contains_key(route)) else {
             return Ok(());
         };
         let parsed = async {
-            let registry = self.registry.insert(registry.located_by(&self.client).await?);
+            let registry = &self.registry.insert(finder.located_by(&self.client).await?).registry;
             registry.parsed(&registry.get::<FetchedSchema>(route).await?).await
         };
         let parsed = parsed.await;

@@ -13,7 +13,7 @@ use ottla_table::load::{LoadOptions, TableFormat};
 
 use super::topic::key_value;
 use super::{ClusterFlags, CommandResult, Failure};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 
 mod source;
@@ -190,14 +190,13 @@ const DRY_RUN_WAIT_MAX: Duration = Duration::from_secs(1);
 pub fn run(mut flags: Produce) -> Exit {
     flags.input = match flags.chosen_input() {
         Ok(input) => input,
-        Err(problem) => return Failure::Input(problem).report(),
+        Err(problem) => return exit::report(Failure::Input(problem)),
     };
     let unused = match flags.input {
         Input::Csv | Input::Json if flags.key_separator.is_some() => {
-            return Failure::Input(
+            return exit::report(Failure::Input(
                 "-K needs -i text; --key-field names the key of a table".to_owned(),
-            )
-            .report();
+            ));
         }
         Input::Text | Input::Json if flags.keep_partition || flags.keep_timestamp => {
             Some("--keep-partition and --keep-timestamp have no effect without -i jsonl")
@@ -207,7 +206,7 @@ pub fn run(mut flags: Produce) -> Exit {
     };
     unused.inspect(|text| output::eprint_line(&format!("warning: {text}")));
     if let Err(problem) = flags.load_options() {
-        return Failure::Input(problem).report();
+        return exit::report(Failure::Input(problem));
     }
     if flags.dry_run {
         return ClusterFlags::run_unconnected(|env| async move { dry_run(&env, &flags).await });

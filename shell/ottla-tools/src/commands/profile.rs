@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::profiles::{self, ConnectionProfile, ProfileFile};
 use super::{CommandResult, Failure, Format, registry, sign_on, table};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 
 /// `ottla profile ...`
@@ -60,7 +60,7 @@ pub enum ProfileCommand {
 }
 
 pub fn run(command: &ProfileCommand) -> Exit {
-    act(command).unwrap_or_else(|failure| failure.report())
+    act(command).unwrap_or_else(exit::report)
 }
 
 fn act(command: &ProfileCommand) -> CommandResult {

@@ -4,17 +4,18 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use hyper::Method;
+use ottla_admin::registry::{FetchedSchema, RegistryClient, escaped, level};
 use ottla_schema::CompatibilityLevel;
 use serde_json::{Value, json};
 
-use super::registry::{FetchedSchema, RegistryClient, RegistryFlags, escaped};
+use super::registry::{RegistryFinder, RegistryFlags};
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::output;
 
 mod check;
 mod diff;
-pub(super) mod file;
+mod file;
 
 use check::SchemaFileCheck;
 use diff::SchemaDiff;
@@ -110,7 +111,7 @@ impl SchemaFlags {
         work: impl AsyncFnOnce(&RegistryClient) -> CommandResult,
     ) -> Exit {
         ClusterFlags::run_unconnected(|env| async move {
-            let registry = RegistryClient::new(env, &self.registry, &self.connection)?;
+            let registry = RegistryFinder::new(env, &self.registry, &self.connection)?;
             work(&registry.located(&self.connection, changes).await?).await
         })
     }
@@ -152,9 +153,9 @@ pub fn run(command: &SchemaCommand) -> Exit {
         }),
         SchemaCommand::Add { subject, file, normalize, source, common } => {
             common.run_changing(true, async |registry| {
-                let added =
-                    add(registry, subject, &source.for_registry(file, registry).await?, *normalize)
-                        .await?;
+                let added = registry
+                    .add(subject, &source.for_registry(file, registry).await?, *normalize)
+                    .await?;
                 let version = added.version.unwrap_or_default();
                 let id = added.id.unwrap_or_default();
                 let text = format!(
@@ -169,7 +170,7 @@ pub fn run(command: &SchemaCommand) -> Exit {
         SchemaCommand::Diff(flags) => diff::run(flags),
         SchemaCommand::Level { subject, level, common } => {
             common.run_changing(level.is_some(), async |registry| {
-                let level = subject_level(registry, subject, *level).await?;
+                let level = registry.subject_level(subject, *level).await?;
                 Ok(common.print(
                     &format!("{}\n", level.as_str().unwrap_or("-")),
                     &json!({ "subject": subject, "level": level }),
@@ -228,40 +229,6 @@ async fn versions(
     Ok(format.list(&table, objects))
 }
 
-pub(super) async fn add(
-    registry: &RegistryClient,
-    subject: &str,
-    schema: &FetchedSchema,
-    normalize: bool,
-) -> CommandResult<FetchedSchema> {
-    let path = format!("/subjects/{}", escaped(subject));
-    let query = if normalize { "?normalize=true" } else { "" };
-    let added: FetchedSchema = registry
-        .call(Method::POST, &format!("{path}/versions{query}"), Some(json!(schema)))
-        .await?;
-    match added.version {
-        Some(_) => Ok(added),
-        // Older registries answer with the id alone.
-        None => registry.call(Method::POST, &format!("{path}{query}"), Some(json!(schema))).await,
-    }
-}
-
-/// Sets the subject's compatibility level if one is given, and returns the level that is in force.
-pub(super) async fn subject_level(
-    registry: &RegistryClient,
-    subject: &str,
-    level: Option<CompatibilityLevel>,
-) -> CommandResult<Value> {
-    let path = format!("/config/{}", escaped(subject));
-    let Some(level) = level else {
-        let answer: Value = registry.get(&format!("{path}?defaultToGlobal=true")).await?;
-        return Ok(answer["compatibilityLevel"].clone());
-    };
-    let _: Value =
-        registry.call(Method::PUT, &path, Some(json!({ "compatibility": level.name() }))).await?;
-    Ok(level.name().into())
-}
-
 /// The registry allows a permanent deletion only after a soft deletion.
 async fn delete(
     registry: &RegistryClient,
@@ -286,10 +253,4 @@ async fn delete(
 fn described(found: &FetchedSchema) -> Value {
     let FetchedSchema { subject, version, id, references, schema, .. } = found;
     json!({ "subject": subject, "version": version, "id": id, "type": found.type_name(), "references": references, "schema": schema })
-}
-
-pub(super) fn level(name: &str) -> Result<CompatibilityLevel, String> {
-    CompatibilityLevel::from_name(name).ok_or_else(|| {
-        format!("use one of {}", CompatibilityLevel::ALL.map(|level| level.name()).join(", "))
-    })
 }

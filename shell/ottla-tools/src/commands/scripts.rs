@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 
 #[cfg(feature = "commands")]
@@ -74,7 +74,7 @@ pub fn dispatch(line: Vec<OsString>) -> Dispatched {
         // Reject an unknown `kafka-` name. Otherwise a link with the name of an unsupported script would start a node.
         if name.starts_with("kafka-") {
             output::eprint_line(&format!("error: Ottla has no {name}; see `ottla scripts list`"));
-            return ControlFlow::Break(Exit::Failed.into());
+            return ControlFlow::Break(exit::code(Exit::Failed));
         }
     }
     ControlFlow::Continue(line)
@@ -94,7 +94,7 @@ fn run_client(name: &str, _: &[OsString]) -> Option<ExitCode> {
         output::eprint_line(&format!(
             "error: {name} needs the feature `tools`, which this ottla was built without"
         ));
-        Exit::Usage.into()
+        exit::code(Exit::Usage)
     })
 }
 
@@ -124,5 +124,5 @@ fn run_class(arguments: &[OsString]) -> Dispatched {
         _ => "USAGE: kafka-run-class [-name servicename] [-loggc] classname [opts]".to_owned(),
     };
     output::eprint_line(&fault);
-    ControlFlow::Break(Exit::Failed.into())
+    ControlFlow::Break(exit::code(Exit::Failed))
 }

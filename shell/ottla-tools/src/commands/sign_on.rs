@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
+use ottla_admin::principals;
 use ottla_client::issuer::{ProviderError, StoredLogin};
 use ottla_env::os::{OsDisk, OsEnv};
 use ottla_env::{Disk as _, Env};
@@ -13,7 +14,7 @@ use ottla_sasl::oauth::{ClaimedGroups, ProviderMetadata, code_challenge};
 use serde_json::Value;
 
 use super::profiles::{ProfileFile, login_path};
-use super::{ClusterFlags, CommandResult, Failure, principals};
+use super::{ClusterFlags, CommandResult, Failure};
 use crate::exit::Exit;
 use crate::output::{self, escape_control};
 
@@ -256,23 +257,6 @@ fn warn_of_gaps(login: &StoredLogin, userinfo: &Value) {
     ];
     for (_, text) in gaps.iter().filter(|(applies, _)| *applies) {
         output::eprint_line(&format!("warning: {text}"));
-    }
-}
-
-impl From<ProviderError> for Failure {
-    fn from(error: ProviderError) -> Failure {
-        match error.code.as_str() {
-            "" => Failure::Other(error.message),
-            "invalid_scope" | "not_allowed" => Failure::Denied(format!(
-                "{}; ask for less, such as --scope \"openid profile\"",
-                error.message
-            )),
-            "invalid_client" | "unauthorized_client" => Failure::Denied(format!(
-                "{}; check --client-id, its secret, and that it may use the device flow",
-                error.message
-            )),
-            _ => Failure::Denied(error.message),
-        }
     }
 }
 

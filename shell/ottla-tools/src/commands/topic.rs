@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::{Args, Subcommand};
+use ottla_admin::replicas;
 use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 use ottla_client::cluster::{Partition, Topic};
 use ottla_client::{Admin, Isolation, NewTopic, OffsetSpec, TopicPartition};
@@ -15,8 +16,6 @@ use serde_json::{Value, json};
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::{output, units};
-
-pub(super) mod replicas;
 
 /// `ottla topic ...`
 #[derive(Debug, Subcommand)]
@@ -398,7 +397,7 @@ async fn alter_one(
 ) -> CommandResult<()> {
     // A higher min.insync.replicas would refuse writes while the new replicas are copied, so add the replicas first.
     if let Some(count) = flags.replicas {
-        replicas::raise(admin, name, count.into(), dry_run).await?;
+        replicas::raise(admin, name, count.into(), dry_run, output::eprint_line).await?;
     }
     if !changes.is_empty() {
         admin.alter_configs(&Resource::Topic(name.clone()), changes, dry_run).await?;

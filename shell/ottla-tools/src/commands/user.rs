@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 use serde_json::{Value, json};
 
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 
 /// `ottla user ...`
@@ -48,7 +48,7 @@ pub fn run(command: UserCommand) -> Exit {
         UserCommand::Set(flags) => {
             let password = match password() {
                 Ok(password) => password,
-                Err(failure) => return failure.report(),
+                Err(failure) => return exit::report(failure),
             };
             let connection = flags.connection.clone();
             connection.run(|client| async move {

@@ -1,8 +1,7 @@
 //! Turns the flags of `ottla acl` into ACLs and filters. Rejects ACLs that a cluster would store but never apply.
 
-use std::net::IpAddr;
-
 use clap::{ArgGroup, Args};
+use ottla_admin::acl_names::{group_principal, host, operation, principal};
 use ottla_client::admin::{AclBinding, AclFilter, AclNames};
 use ottla_protocol::Str;
 use ottla_protocol::acl::AclOperation::{self, All, Create, Describe, Read, Write};
@@ -209,20 +208,6 @@ fn each_or_any<T>(values: &[T]) -> impl Iterator<Item = Option<&T>> {
     values.iter().map(Some).chain(values.is_empty().then_some(None))
 }
 
-/// Parses a user name as a principal. The type is always `User`, as for every authenticated client, so a colon counts as part of
-/// the name.
-pub(crate) fn principal(text: &str) -> Result<Str, &'static str> {
-    match text.strip_prefix("User:").unwrap_or(text) {
-        "" => Err("the name is empty"),
-        name => Ok(format!("User:{name}").into()),
-    }
-}
-
-/// The principal of a group of users, for a name like ops or Group:ops.
-pub(crate) fn group_principal(name: &str) -> Str {
-    format!("{GROUP_PREFIX}{}", name.strip_prefix(GROUP_PREFIX).unwrap_or(name)).into()
-}
-
 /// `user` is a result of [`principal`].
 fn user_or_group(user: &Str, is_group: bool) -> Str {
     let name = user.strip_prefix("User:").unwrap_or(user);
@@ -241,22 +226,4 @@ fn user_or_group(user: &Str, is_group: bool) -> Str {
 fn owner(text: &str) -> Result<String, &'static str> {
     let name = principal(text)?;
     Ok(if name.as_str() == "User:*" { WILDCARD } else { &name }.to_owned())
-}
-
-/// Parses an ACL operation. It accepts `describe-configs`, and also Kafka's spellings `DescribeConfigs` and `DESCRIBE_CONFIGS`.
-pub(crate) fn operation(text: &str) -> Result<AclOperation, String> {
-    let letters = |name: &str| name.replace(['-', '_'], "").to_lowercase();
-    let all = || AclOperation::VALUES.iter().copied();
-    all().find(|known| letters(known.name()) == letters(text)).ok_or_else(|| {
-        let names: Vec<&str> = all().map(AclOperation::name).collect();
-        format!("the operations are {}", names.join(", ").replace('_', "-").to_lowercase())
-    })
-}
-
-pub(crate) fn host(text: &str) -> Result<Str, &'static str> {
-    let address = text.split_once('/').map_or(text, |(address, _)| address);
-    let is_valid = text == WILDCARD || address.parse::<IpAddr>().is_ok();
-    is_valid
-        .then(|| Str::copy_from(text))
-        .ok_or("use an IP address or a network; names of hosts never match")
 }

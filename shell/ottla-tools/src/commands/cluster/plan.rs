@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_admin::full_status::full_status;
 use ottla_balance::{
     BalanceHistory, BalanceProblem, BalanceView, BrokerFuture, BrokerLoad, BrokerView,
     PartitionView, PlanGoals, ProposedMove, TrafficByPartition, traffic_between,
@@ -20,7 +21,6 @@ use ottla_protocol::private_fields::SlowBroker;
 use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, table};
-use crate::commands::full_status::full_status;
 use crate::output;
 
 /// The maximum number of times that the cluster's state is read again because reassignments changed while it was being read.

@@ -12,7 +12,7 @@ use ottla_env::os::{self, OsEnv, OsProcess, ShutdownSignals};
 use ottla_env::{Disk, Env};
 
 use super::{CommandResult, Failure, table};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 
 mod layout;
@@ -57,8 +57,8 @@ pub(super) fn run(flags: &StartFlags) -> Exit {
     let ran = os::run(Some(2), |env| serve(env, flags));
     match ran {
         Ok(Ok(exit)) => exit,
-        Ok(Err(failure)) => failure.report(),
-        Err(error) => Failure::Io(error).report(),
+        Ok(Err(failure)) => exit::report(failure),
+        Err(error) => exit::report(Failure::Io(error)),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use clap::Args;
+use ottla_admin::registry::{FetchedSchema, RegistryClient, escaped};
 use ottla_client::{Client, ProducerRecord};
 use ottla_env::os::OsEnv;
 use ottla_schema::{JsonStyle, ParsedSchema, framing};
@@ -9,7 +10,7 @@ use ottla_table::load::{LoadSchemas, TargetSchema};
 
 use super::Produce;
 use crate::commands::decoding::JsonStyleFlag;
-use crate::commands::registry::{FetchedSchema, RegistryClient, RegistryFlags, escaped};
+use crate::commands::registry::{RegistryFinder, RegistryFlags};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
 use crate::exit::Exit;
 use crate::output;
@@ -72,7 +73,7 @@ impl EncodingFlags {
         parts: [bool; 2],
     ) -> CommandResult<RecordEncoder> {
         let mut encoder = RecordEncoder::default();
-        let registry = RegistryClient::new(env.clone(), &self.registry, cluster)?;
+        let registry = RegistryFinder::new(env.clone(), &self.registry, cluster)?;
         let Some(registry) = registry.located_if_used(client).await? else { return Ok(encoder) };
         for at in (0..2).filter(|at| parts[*at]) {
             let found = match latest(&registry, topic, PARTS[at].0).await {
@@ -199,7 +200,7 @@ impl RecordEncoder {
         let wanted = [(&flags.key_schema, &flags.key_message), (&flags.schema, &flags.message)];
         for ((slot, (part, _)), (subject, message)) in encoder.0.iter_mut().zip(PARTS).zip(wanted) {
             let Some(subject) = subject else { continue };
-            let registry = RegistryClient::new(env.clone(), &flags.registry, cluster)?;
+            let registry = RegistryFinder::new(env.clone(), &flags.registry, cluster)?;
             let registry = registry.located(cluster, false).await?;
             let found = match subject {
                 Some(name) => registry.named_version(name).await?,

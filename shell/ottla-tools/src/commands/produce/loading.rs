@@ -6,7 +6,7 @@ use ottla_env::os::{OsEnv, shutdown_signal};
 use super::input::{self, InputRecords};
 use super::{DELIVERIES_MAX, LARGE_BYTES, Produce, print_offset};
 use crate::commands::{CommandResult, Failure};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub(super) async fn load(
     input.finish();
     let outcome = rows.failure.take().map_or(outcome, Err);
     let is_whole = matches!(outcome, Ok(Exit::Done));
-    let exit = outcome.unwrap_or_else(|failure| failure.report());
+    let exit = outcome.unwrap_or_else(exit::report);
     output::eprint_line(&rows.account(flags.input.unit(), is_whole));
     Ok(exit)
 }

@@ -9,24 +9,19 @@ use ottla_client::{Admin, ConsumedRecord, LockedRecord};
 use ottla_env::os::{OsEnv, end_with_parent};
 use ottla_protocol::Str;
 use ottla_table::filter::RecordFilter;
+use ottla_webhook::{JobOutcome, Receiver, ReceiverOptions};
 
 use super::setup::{self, WorkerSettings};
 use super::start;
-use super::worker::{self, JobKind, JobOutcome, PreparedQueue, WorkerFlags};
+use super::worker::{self, JobKind, PreparedQueue, WorkerFlags};
 use crate::commands::filtering::FilterParser;
 use crate::commands::registry::RegistryFlags;
 use crate::commands::{ClusterFlags, CommandResult, Failure};
-use crate::units;
+use crate::{output, units};
 
-mod files;
-mod signature;
-mod answer;
-mod forwarding;
 mod payload;
-mod receiver;
 
 use payload::{PayloadBuilder, PayloadForm};
-use receiver::Receiver;
 
 #[derive(Debug, Args)]
 pub struct PushFlags {
@@ -86,7 +81,17 @@ pub(super) async fn run(env: OsEnv, flags: &PushFlags) -> CommandResult {
         return Err(Failure::Input(format!("process {parent} is not the parent of this process")));
     }
     // Check the flags first, so that a mistake in them does not leave a newly configured group behind.
-    let receiver = Receiver::new(env.clone(), flags)?;
+    let options = ReceiverOptions {
+        url: &flags.url,
+        method: &flags.method,
+        headers: &flags.headers,
+        forward_headers: &flags.forward_headers,
+        secret_file: flags.secret_file.as_deref(),
+        ca_file: flags.ca_file.as_deref(),
+        time_limit: flags.time_limit,
+    };
+    let warn = |text: &str| output::eprint_line(&format!("warning: {text}"));
+    let receiver = Receiver::new(env.clone(), &options, warn)?;
     let admin = Admin::new(flags.connection.connect(env).await?);
     let payloads = PayloadBuilder::new(admin.client().clone(), flags)?;
     let jobs = RequestJobs { receiver: Arc::new(receiver), payloads: Arc::new(payloads) };

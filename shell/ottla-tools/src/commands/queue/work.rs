@@ -9,10 +9,11 @@ use clap::{Args, ValueEnum};
 use ottla_client::{Admin, LockedRecord};
 use ottla_env::os::{JobRunner, JobTimeLimit, OsEnv};
 use ottla_protocol::Str;
+use ottla_webhook::JobOutcome;
 
 use super::setup::{self, WorkerSettings};
 use super::start;
-use super::worker::{self, JobKind, JobOutcome, PreparedQueue, WorkerFlags};
+use super::worker::{self, JobKind, PreparedQueue, WorkerFlags};
 use crate::commands::{ClusterFlags, CommandResult, Failure, record_json};
 use crate::units;
 

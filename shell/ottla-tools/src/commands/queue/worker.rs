@@ -9,6 +9,7 @@ use ottla_client::{Admin, LockedRecord, ShareAcquireMode, ShareConsumer, ShareCo
 use ottla_env::os::{OsEnv, ShutdownSignals, shutdown_signal};
 use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::{Str, Uuid};
+use ottla_webhook::{Dispatcher, JobOutcome};
 use tokio::sync::mpsc;
 
 use super::setup::WorkerSettings;
@@ -20,15 +21,9 @@ use crate::exit::Exit;
 use crate::output::{self, escape_control};
 use crate::units;
 
-mod job;
-mod outage;
-mod dispatcher;
 mod acknowledging;
 mod pausing;
 mod ending;
-
-use dispatcher::Dispatcher;
-pub(super) use job::{JobKind, JobOutcome, ServiceFailure, ServiceFailureKind};
 
 #[derive(Debug, Args)]
 pub(super) struct WorkerFlags {
@@ -49,6 +44,15 @@ pub(super) struct WorkerFlags {
     /// Stop after this many deliveries.
     #[arg(short, long, value_name = "N")]
     num: Option<usize>,
+}
+
+/// The work on one record: a command for `queue work`, and a request for `queue push`.
+pub(super) trait JobKind {
+    /// The plural noun by which messages to the user call these jobs.
+    const NAME: &'static str;
+
+    /// The worker runs the future as a task of its own, and renews the record's lock meanwhile. Dropping it must stop the work.
+    fn start(&self, record: &LockedRecord) -> impl Future<Output = JobOutcome> + Send + 'static;
 }
 
 /// A share group and its topic, after the worker has configured the group.
@@ -94,7 +98,7 @@ pub(super) async fn run(
         settings,
         consumer,
         running: BTreeMap::new(),
-        dispatcher: Dispatcher::new(),
+        dispatcher: Dispatcher::default(),
         outcome_sender,
         taken: 0,
         has_left: false,

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ottla_admin::registry::RegistryClient;
 use ottla_client::admin::Resource;
 use ottla_client::cluster::Broker;
 use ottla_client::{Admin, Client};
@@ -12,7 +13,7 @@ use ottla_env::{Env, lookup};
 use ottla_protocol::{ErrorCode, Str};
 use serde_json::Value;
 
-use super::access::{NODE_PORT, RegistryClient, bootstrap_host};
+use super::access::{NODE_PORT, RegistryFinder, bootstrap_host};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
 use crate::output;
 
@@ -21,41 +22,41 @@ const BROKER_WAIT_MAX: Duration = Duration::from_secs(3);
 /// The maximum number of brokers that are asked for their HTTP address.
 const BROKERS_MAX: usize = 5;
 
-impl RegistryClient {
+impl RegistryFinder {
     /// Finds the registry for a command that has no connection to the brokers yet. If the command `changes` schemas, it checks more
     /// strictly that the registry belongs to the intended cluster.
     pub(in crate::commands) async fn located(
         self,
         flags: &ClusterFlags,
         changes: bool,
-    ) -> CommandResult<Self> {
+    ) -> CommandResult<RegistryClient> {
         // A registry URL from a variable or a file may belong to another cluster than the one that `-b` names.
         let needs_brokers = self.is_guessed || changes && flags.bootstrap.is_some();
         if !needs_brokers {
-            return Ok(self);
+            return Ok(self.registry);
         }
         let brief = ClusterFlags { timeout: flags.timeout.min(BROKER_WAIT_MAX), ..flags.clone() };
         let bootstrap = flags.chosen()?.bootstrap;
         if self.is_guessed {
             // The guessed registry has the same host, so the command must wait for slow name servers anyway.
             let host = bootstrap_host(&bootstrap).trim_matches(['[', ']']);
-            let found = lookup::current(&self.env, host, 0);
-            let _reported_below = self.env.timeout(flags.timeout, found).await;
+            let found = lookup::current(&self.registry.env, host, 0);
+            let _reported_below = self.registry.env.timeout(flags.timeout, found).await;
         }
-        match brief.connect(self.env.clone()).await {
-            Ok(client) if self.is_guessed => self.located_by(&client).await,
+        match brief.connect(self.registry.env.clone()).await {
+            Ok(client) if self.is_guessed => Ok(self.located_by(&client).await?.registry),
             Ok(client) => match self.check_cluster(&client).await {
                 // Fail only if the registry names another cluster. Not every registry reports its cluster id.
                 Ok(Some(other)) => Err(Failure::Other(format!(
                     "{other}; nothing was changed. Name the right registry, or leave out -b"
                 ))),
-                _ => Ok(self),
+                _ => Ok(self.registry),
             },
             Err(_)
                 if !self.is_guessed
                     || flags.bootstrap.is_none() && bootstrap == DEFAULT_BOOTSTRAP =>
             {
-                Ok(self)
+                Ok(self.registry)
             }
             Err(failure) if changes => Err(Failure::Unreachable(format!(
                 "cannot ask {bootstrap} for its registry: {}; --registry URL says where it is",
@@ -63,9 +64,10 @@ impl RegistryClient {
             ))),
             Err(_) => {
                 output::eprint_line(&format!(
-                    "warning: {bootstrap} does not answer, so {self} may be another cluster's"
+                    "warning: {bootstrap} does not answer, so {} may be another cluster's",
+                    self.registry
                 ));
-                Ok(self)
+                Ok(self.registry)
             }
         }
     }
@@ -75,10 +77,10 @@ impl RegistryClient {
     pub(in crate::commands) async fn located_if_used(
         mut self,
         client: Option<&Client<OsEnv>>,
-    ) -> CommandResult<Option<Self>> {
-        self.timeout = self.timeout.min(BROKER_WAIT_MAX);
+    ) -> CommandResult<Option<RegistryClient>> {
+        self.registry.timeout = self.registry.timeout.min(BROKER_WAIT_MAX);
         if !self.is_guessed {
-            return Ok(Some(self));
+            return Ok(Some(self.registry));
         }
         let silent = || Failure::Unreachable(format!("{} does not answer", self.bootstrap));
         let client = client.ok_or_else(silent)?;
@@ -88,7 +90,7 @@ impl RegistryClient {
         if cluster.topics.get(&topic).is_none_or(|one| one.error_code == unknown) {
             return Ok(None);
         }
-        self.located_by(client).await.map(Some)
+        Ok(Some(self.located_by(client).await?.registry))
     }
 
     /// Replaces a guessed address by one that the brokers name.
@@ -140,14 +142,14 @@ impl RegistryClient {
     /// Returns an error text if the registry keeps its schemas in another cluster.
     async fn check_cluster(&self, client: &Client<OsEnv>) -> CommandResult<Option<String>> {
         let (identity, cluster): (Value, _) =
-            (self.get("/v1/metadata/id").await?, client.cluster());
+            (self.registry.get("/v1/metadata/id").await?, client.cluster());
         let ids = identity["scope"]["clusters"]["kafka-cluster"]
             .as_str()
             .zip(cluster.cluster_id.as_deref());
         Ok(ids.filter(|(its, wanted)| its != wanted).map(|(its, wanted)| {
             format!(
-                "{self} belongs to the cluster {its}, but {} is the cluster {wanted}",
-                self.bootstrap
+                "{} belongs to the cluster {its}, but {} is the cluster {wanted}",
+                self.registry, self.bootstrap
             )
         }))
     }

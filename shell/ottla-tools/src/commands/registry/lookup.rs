@@ -1,5 +1,6 @@
 //! Fetches the schema that a record names.
 
+use ottla_admin::registry::{FetchedSchema, RegistryClient, escaped};
 use ottla_client::Client;
 use ottla_env::os::OsEnv;
 use ottla_schema::ParsedSchema;
@@ -7,7 +8,7 @@ use ottla_schema::framing::{RecordPart, SchemaIdentifier};
 use ottla_schema::registry::SchemaGuid;
 use parking_lot::Mutex;
 
-use super::{FetchedSchema, RegistryClient, RegistryFlags, escaped};
+use super::{RegistryFinder, RegistryFlags};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
 use crate::exit::Exit;
 
@@ -47,7 +48,7 @@ impl SchemaLookup {
             let known = self.registry.lock().take();
             let registry = match known {
                 Some(registry) => registry,
-                None => self.unlocated()?.located_by(&self.client).await?,
+                None => self.unlocated()?.located_by(&self.client).await?.registry,
             };
             let route = schema_route(topic, part, identifier);
             let found = match async {
@@ -64,8 +65,8 @@ impl SchemaLookup {
         finding.await.map_err(|failure: Failure| (failure.exit(), failure.text()))
     }
 
-    fn unlocated(&self) -> CommandResult<RegistryClient> {
-        RegistryClient::new(self.client.env().clone(), &self.flags, &self.cluster)
+    fn unlocated(&self) -> CommandResult<RegistryFinder> {
+        RegistryFinder::new(self.client.env().clone(), &self.flags, &self.cluster)
     }
 }
 

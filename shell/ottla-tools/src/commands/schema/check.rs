@@ -4,16 +4,16 @@ use std::path::PathBuf;
 
 use clap::Args;
 use hyper::Method;
+use ottla_admin::registry::{RegistryClient, escaped, level};
 use ottla_schema::{CompatibilityLevel, ParsedSchema};
 use serde::Deserialize;
 use serde_json::json;
 
+use super::SchemaFlags;
 use super::file::{SchemaFileFlags, read_imports};
-use super::{SchemaFlags, level};
-use crate::commands::registry::{RegistryClient, escaped};
 use crate::commands::topic::key_value;
 use crate::commands::{CommandResult, Failure};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 
 /// `ottla schema check ...`
@@ -51,9 +51,7 @@ pub(super) fn run(flags: &SchemaFileCheck) -> Exit {
         Some(subject) => flags
             .common
             .run(async |registry| Ok(flags.report(&flags.ask(registry, subject).await?))),
-        None => flags
-            .compare_files()
-            .map_or_else(|failure| failure.report(), |reasons| flags.report(&reasons)),
+        None => flags.compare_files().map_or_else(exit::report, |reasons| flags.report(&reasons)),
     }
 }
 

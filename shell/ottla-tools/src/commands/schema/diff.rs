@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use ottla_admin::registry::{RegistryClient, escaped};
 use ottla_schema::{CompatibilityLevel, ParsedSchema};
 use serde_json::json;
 use similar::DiffOp;
@@ -11,10 +12,9 @@ use similar::algorithms::{Capture, Compact, Replace, myers};
 
 use super::SchemaFlags;
 use super::file::{SchemaFileFlags, read_imports};
-use crate::commands::registry::{RegistryClient, escaped};
 use crate::commands::topic::key_value;
 use crate::commands::{CommandResult, Failure};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 
 /// `ottla schema diff ...`
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ type DiffSide = (String, i32, ParsedSchema);
 
 pub(super) fn run(flags: &SchemaDiff) -> Exit {
     let Some(subject) = &flags.subject else {
-        return flags.compare_files().unwrap_or_else(|failure| failure.report());
+        return flags.compare_files().unwrap_or_else(exit::report);
     };
     flags.common.run(async |registry| {
         let versions: Vec<i32> =

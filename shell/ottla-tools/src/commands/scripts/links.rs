@@ -9,7 +9,7 @@ use ottla_env::os::OsDisk;
 
 use super::{NODE_SCRIPTS, SERVER_SCRIPTS};
 use crate::commands::{CommandResult, Failure};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output;
 use crate::scripts::SCRIPTS;
 
@@ -40,7 +40,7 @@ pub fn run(command: &ScriptsCommand) -> Exit {
             output::print(&(names().join("\n") + "\n"));
             Exit::Done
         }
-        ScriptsCommand::Link(flags) => link(flags).unwrap_or_else(|failure| failure.report()),
+        ScriptsCommand::Link(flags) => link(flags).unwrap_or_else(exit::report),
     }
 }
 

@@ -9,14 +9,14 @@ use ottla_client::{Client, ConsumedRecord};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env as _, MonoTime};
 use ottla_table::filter::{FilterVerdict, RecordFilter};
+use ottla_webhook::{JobOutcome, RequestBody, ServiceFailureKind};
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 
 use super::PushFlags;
 use crate::commands::decoding::{DecodedPart, JsonStyleFlag, RecordDecoder};
 use crate::commands::filtering::with_view;
-use crate::commands::queue::worker::{JobOutcome, ServiceFailureKind};
-use crate::commands::registry::{RegistryClient, RegistryFlags};
+use crate::commands::registry::{RegistryFinder, RegistryFlags};
 use crate::commands::{ClusterFlags, CommandResult, Format, record_json};
 use crate::output::{self, escape_control};
 
@@ -27,13 +27,6 @@ pub(super) enum PayloadForm {
     Value,
     /// JSON with key, value and headers, as `ottla consume --decode -o jsonl` writes it.
     Jsonl,
-}
-
-pub(super) struct RequestBody {
-    pub(super) content_type: &'static str,
-    pub(super) body: Bytes,
-    /// Whether the body is the value as it is stored, so that the record's header `content-type` describes it.
-    pub(super) is_unchanged: bool,
 }
 
 pub(super) struct PayloadBuilder {
@@ -51,12 +44,6 @@ pub(super) struct PayloadBuilder {
     connection: ClusterFlags,
     /// The number of records that the filter has excluded. They are accepted without a request.
     filtered: AtomicU64,
-}
-
-impl RequestBody {
-    fn json(body: Bytes) -> RequestBody {
-        RequestBody { content_type: JSON, body, is_unchanged: false }
-    }
 }
 
 impl PayloadBuilder {
@@ -93,10 +80,10 @@ impl PayloadBuilder {
         if self.form == PayloadForm::Jsonl || record.value.is_none() {
             let line = record_json::with_decoded(record, &parts, Format::Jsonl);
             let line = line.map_err(|error| JobOutcome::Reject(error.to_string()))?;
-            return Ok(RequestBody::json(line.into()));
+            return Ok(json_body(line.into()));
         }
         if let [_, Some(value)] = parts {
-            return Ok(RequestBody::json(value.json.text.into()));
+            return Ok(json_body(value.json.text.into()));
         }
         let body = record.value.clone().unwrap_or_default();
         let content_type = match std::str::from_utf8(&body) {
@@ -117,7 +104,7 @@ impl PayloadBuilder {
 
     fn new_decoder(&self) -> CommandResult<RecordDecoder> {
         let env = self.client.env().clone();
-        let registry = RegistryClient::new(env, &self.registry, &self.connection)?;
+        let registry = RegistryFinder::new(env, &self.registry, &self.connection)?;
         Ok(RecordDecoder::new(registry, self.client.clone(), JsonStyleFlag::Plain, true))
     }
 
@@ -163,6 +150,10 @@ impl PayloadBuilder {
             }
         }
     }
+}
+
+fn json_body(body: Bytes) -> RequestBody {
+    RequestBody { content_type: JSON, body, is_unchanged: false }
 }
 
 const JSON: &str = "application/json";

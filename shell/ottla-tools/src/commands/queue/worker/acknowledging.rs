@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use ottla_client::{AckOutcome, LockedRecord, ShareAck};
 use ottla_env::Env;
+use ottla_webhook::{JobOutcome, ServiceFailureKind, Suspect};
 
-use super::dispatcher::Suspect;
-use super::{
-    JobKind, JobOutcome, OPTIONAL_REQUEST_MAX, ServiceFailureKind, Worker, WorkerSettings,
-};
+use super::{JobKind, OPTIONAL_REQUEST_MAX, Worker, WorkerSettings};
 use crate::output::{self, escape_control};
 
 impl<J: JobKind> Worker<'_, J> {

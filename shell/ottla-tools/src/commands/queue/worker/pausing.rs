@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ottla_client::LockedRecord;
 use ottla_env::Env;
+use ottla_webhook::REPORT_INTERVAL;
 
-use super::outage::REPORT_INTERVAL;
 use super::{JobKind, OPTIONAL_REQUEST_MAX, Worker};
 use crate::commands::Failure;
 use crate::output;
