@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::json_field;
+use ottla_trees::CollectTree;
 use serde::{Deserialize, Serialize};
 
 use crate::view::{BalanceView, PartitionView};
@@ -48,11 +49,11 @@ impl BalanceHistory {
             let all = partitions.iter().enumerate();
             (
                 name.to_string(),
-                all.filter_map(|(at, one)| entry(one, low_bytes(name, at))).collect(),
+                all.filter_map(|(at, one)| entry(one, low_bytes(name, at))).collect_map(),
             )
         });
         let settings = view.size_settings.iter().map(|(name, all)| (name.to_string(), all.clone()));
-        BalanceHistory { topics: topics.collect(), size_settings: settings.collect() }
+        BalanceHistory { topics: topics.collect_map(), size_settings: settings.collect_map() }
     }
 
     /// Copies the controller's peak sizes and traffic into the view. Topics that the controller has not seen yet stay unchanged.

@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use ottla_protocol::Str;
 use ottla_protocol::placement::rack_numbers;
+use ottla_trees::CollectTree;
 
 use crate::disk_fill::DiskFill;
 use crate::moves::{MoveReason, ProposedMove, RelievedDisks};
@@ -146,7 +147,7 @@ impl<'a> ClusterModel<'a> {
     pub(crate) fn new(view: &'a BalanceView, relieved: &RelievedDisks) -> ClusterModel<'a> {
         let unknown = BrokerView::default();
         let mut brokers: BTreeMap<i32, &BrokerView> =
-            view.brokers.iter().map(|(id, broker)| (*id, broker)).collect();
+            view.brokers.iter().map(|(id, broker)| (*id, broker)).collect_map();
         for replica in view.topics.values().flatten().flat_map(|partition| &partition.replicas) {
             brokers.entry(replica.broker).or_insert(&unknown);
         }

@@ -1,7 +1,7 @@
 //! The planner: runs one pass per goal, the most urgent first. No pass undoes an earlier one, or changes a partition's replication
 //! factor.
 
-use std::collections::BTreeSet;
+use ottla_trees::CollectTree;
 
 use crate::bytes::WeightBand;
 use crate::model::ClusterModel;
@@ -87,7 +87,7 @@ fn name_peaks_as_cause(view: &BalanceView, goals: &PlanGoals, hindrances: &mut [
     let mut present = view.clone();
     present.topics.values_mut().flatten().for_each(|one| one.peak_bytes = 0);
     let plan = plan_urgent_moves(&mut ClusterModel::new(&present, &goals.relieved), goals);
-    let remaining = BTreeSet::from_iter(plan.hindrances);
+    let remaining = plan.hindrances.collect_set();
     for one in hindrances.iter_mut().filter(|one| !remaining.contains(one)) {
         if let Some((cause, _fix)) = one.text.rsplit_once(". ") {
             one.text = format!("{cause}{AT_PEAK_SIZES}");

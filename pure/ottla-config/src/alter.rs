@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_trees::CollectTree;
+
 use crate::connection_overrides::ConnectionOverrides;
 use crate::definition::{ConfigType, KeyDef, Scope, UpdateMode};
 use crate::group_limits;
@@ -314,7 +316,8 @@ pub fn check_broker(
         |name: &String| name == "listeners" || name == "listener.security.protocol.map";
     own.retain(|name, _| !of_listeners(name) || changed.contains_key(name));
     if changed.contains_key("listeners") {
-        let listeners = own.clone().into_iter().filter(|(name, _)| of_listeners(name)).collect();
+        let listeners =
+            own.clone().into_iter().filter(|(name, _)| of_listeners(name)).collect_map();
         if config.with_dynamic(listeners, Overrides::new()).is_err() {
             return Err(AlterRefusal::InvalidRequest(LISTENERS_ARE_FIXED.to_owned()));
         }

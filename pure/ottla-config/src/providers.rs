@@ -6,6 +6,8 @@ mod dynamic;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_trees::CollectTree;
+
 pub use dynamic::{LookedUp, NO_USERS, look_up_dynamic, needs_lookup};
 
 use crate::concealed::ProvidedValue;
@@ -40,7 +42,7 @@ impl<'a> Providers<'a> {
         let declared = declared.map(|(key, value)| (key.to_owned(), value.trim().to_owned()));
         Providers {
             outside,
-            declared: declared.collect(),
+            declared: declared.collect_map(),
             files: BTreeMap::new(),
             returned_bytes: 0,
         }
@@ -198,7 +200,7 @@ impl<'a> Providers<'a> {
                 })?;
             self.files.insert(
                 name.clone(),
-                entries.into_iter().map(|one| (one.key, one.value)).collect(),
+                entries.into_iter().map(|one| (one.key, one.value)).collect_map(),
             );
         }
         self.files[&name].get(key).cloned().ok_or_else(|| "the file has no such key".to_owned())

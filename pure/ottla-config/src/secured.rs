@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_trees::CollectTree;
+
 use crate::layers::Layers;
 use crate::listener::SecurityProtocol;
 use crate::value::Password;
@@ -99,7 +101,7 @@ pub fn mechanisms(layers: &Layers, listener: &str) -> BTreeSet<String> {
     let peers = [PeerListener::of_brokers(layers), PeerListener::of_controllers(layers)];
     let own =
         peers.iter().filter(|peer| peer.name == listener && layers.is_set(peer.mechanism_key));
-    own.flat_map(|peer| words(layers, peer.mechanism_key)).chain(offered).collect()
+    own.flat_map(|peer| words(layers, peer.mechanism_key)).chain(offered).collect_set()
 }
 
 /// The protocols of all listeners that this node serves or connects to.
@@ -108,7 +110,7 @@ pub fn protocols(layers: &Layers) -> BTreeMap<String, SecurityProtocol> {
     let names = entries.iter().filter_map(|entry| Some(entry.split_once("://")?.0));
     let peers = [PeerListener::of_brokers(layers), PeerListener::of_controllers(layers)];
     let own = names.map(|name| (name.to_owned(), protocol_of(layers, name)));
-    own.chain(peers.map(|peer| (peer.name, peer.protocol))).collect()
+    own.chain(peers.map(|peer| (peer.name, peer.protocol))).collect_map()
 }
 
 /// Whether the start script of a container image turns this variable into SASL users, keystores or truststores.

@@ -16,6 +16,7 @@ use std::net::IpAddr;
 
 use ottla_config::BrokerConfig;
 use ottla_protocol::acl::{AclOperation, AclPermission, AclResourceType, GROUP_PREFIX};
+use ottla_trees::CollectTree;
 use smallvec::SmallVec;
 
 use crate::image::{Acl, AclSubject, MetadataImage, UserGroups};
@@ -46,7 +47,7 @@ impl Authorizer {
         super_users: impl IntoIterator<Item = &'a str>,
         allows_without_acl: bool,
     ) -> Self {
-        let super_users = super_users.into_iter().map(|user| user.as_bytes().into()).collect();
+        let super_users = super_users.into_iter().map(|user| user.as_bytes().into()).collect_set();
         Authorizer { super_users, allows_without_acl }
     }
 
@@ -99,7 +100,7 @@ impl Authorizer {
             self.super_users.iter().filter_map(|principal| str::from_utf8(principal).ok());
         let principals =
             image.acls.iter().map(|(_, acl)| acl.principal.as_str()).chain(super_users);
-        principals.filter_map(|principal| principal.strip_prefix(GROUP_PREFIX)).collect()
+        principals.filter_map(|principal| principal.strip_prefix(GROUP_PREFIX)).collect_set()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use crate::image::{QuotaEntity, Quotas};
 
@@ -68,7 +69,7 @@ pub fn of_client(
     let clients = choices(CLIENT_ID, client_id);
     choices(USER, user).iter().find_map(|user| {
         clients.iter().find_map(|client| {
-            let entity: QuotaEntity = user.iter().chain(client).cloned().collect();
+            let entity: QuotaEntity = user.iter().chain(client).cloned().collect_map();
             let limit = *quotas.get(&entity)?.get(kind.key())?;
             Some(MatchedQuota { limit, is_by_user: user.is_some(), is_by_client: client.is_some() })
         })

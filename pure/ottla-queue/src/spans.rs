@@ -209,10 +209,17 @@ impl SpanMap {
     }
 
     fn assert_sums(&self) {
-        let SpanSums { held, persisting, backing_off, delayed, blocked, archiving, finished, .. } = self.sums;
+        let SpanSums {
+            held, persisting, backing_off, delayed, blocked, archiving, finished, ..
+        } = self.sums;
         let sums = [held, persisting, backing_off, delayed, blocked, archiving, finished];
-        let is_possible = sums.iter().all(|sum| *sum >= 0) && self.start + sums.iter().sum::<i64>() <= self.end;
-        assert!(is_possible, "each offset has one state: {:?} in {}..{}", self.sums, self.start, self.end);
+        let is_possible =
+            sums.iter().all(|sum| *sum >= 0) && self.start + sums.iter().sum::<i64>() <= self.end;
+        assert!(
+            is_possible,
+            "each offset has one state: {:?} in {}..{}",
+            self.sums, self.start, self.end
+        );
     }
 
     fn clear(&mut self, offsets: Range<i64>) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_trees::CollectTree;
+
 use crate::replica::{NodeId, ReplicaKey};
 
 /// Kafka's `quorum-state`. It must be on stable storage before the node sends anything that depends on it.
@@ -49,7 +51,7 @@ pub(crate) struct VoteTally {
 impl VoteTally {
     /// `me` votes for itself if it is a voter.
     pub(crate) fn new(voters: BTreeSet<NodeId>, me: NodeId) -> Self {
-        let granted = voters.get(&me).copied().into_iter().collect();
+        let granted = voters.get(&me).copied().collect_set();
         Self { voters, granted, rejected: BTreeSet::new() }
     }
 

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use ottla_config::{Advertised, BrokerConfig, HostPort, NodeListener, is_wildcard};
+use ottla_trees::CollectTree;
 
 use crate::replica::{Endpoint, Endpoints};
 
@@ -21,7 +22,7 @@ pub fn own(config: &BrokerConfig, bound: &[(String, SocketAddr)]) -> Endpoints {
             let (_, address) = bound.iter().find(|(name, _)| *name == listener.name)?;
             Some((listener.name.clone(), advertised(listener, address.port())))
         })
-        .collect();
+        .collect_map();
     if let (Some(named), Some(first)) = (named, own.get_mut(&listener_name(config))) {
         *first = Endpoint { host: named.host.clone(), port: named.port };
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use ottla_config::BrokerConfig;
+use ottla_trees::CollectTree;
 
 use crate::election::ElectionState;
 use crate::quorum_state;
@@ -104,7 +105,7 @@ impl QuorumOpening<'_> {
     /// Voters named in `--begin-without`.
     pub fn begins_without(&self) -> BTreeSet<NodeId> {
         let words = self.config.ottla.begin_without.iter();
-        words.filter_map(|word| word.parse().ok()).map(NodeId).collect()
+        words.filter_map(|word| word.parse().ok()).map(NodeId).collect_set()
     }
 
     fn is_alone(&self) -> bool {

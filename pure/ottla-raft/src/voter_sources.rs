@@ -6,6 +6,7 @@ use ottla_protocol::messages::{VotersRecord, voters_record};
 use ottla_protocol::records::control::ControlRecord;
 use ottla_protocol::records::{BatchError, BatchHeader, records};
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 use crate::endpoints::{is_reachable, listener_name};
 use crate::replica::{Endpoint, Endpoints, NodeId, ReplicaKey};
@@ -96,7 +97,7 @@ pub fn of_record(record: &VotersRecord) -> VoterSet {
         let versions = &voter.k_raft_version_feature;
         Voter {
             key: ReplicaKey::new(NodeId(voter.voter_id), voter.voter_directory_id),
-            endpoints: endpoints.collect(),
+            endpoints: endpoints.collect_map(),
             kraft_versions: (versions.min_supported_version, versions.max_supported_version),
         }
     }))

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
+use ottla_trees::CollectTree;
+
 use crate::replica::{Endpoint, Endpoints, NodeId, ReplicaKey};
 
 /// A voter as the log describes it.
@@ -20,11 +22,11 @@ pub struct VoterSet(BTreeMap<NodeId, Voter>);
 
 impl VoterSet {
     pub fn new(voters: impl IntoIterator<Item = Voter>) -> Self {
-        Self(voters.into_iter().map(|voter| (voter.key.id, voter)).collect())
+        Self(voters.into_iter().map(|voter| (voter.key.id, voter)).collect_map())
     }
 
     pub fn ids(&self) -> BTreeSet<NodeId> {
-        self.0.keys().copied().collect()
+        self.0.keys().copied().collect_set()
     }
 
     pub fn len(&self) -> usize {
@@ -95,7 +97,7 @@ impl VoterSet {
     /// Whether this set and `other` differ by at most one added and one removed voter, which is Kafka's check. Ottla never does
     /// both in one change, so any majority of the old set and any majority of the new set have a voter in common.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let keys = |set: &Self| set.0.values().map(|voter| voter.key).collect::<BTreeSet<_>>();
+        let keys = |set: &Self| set.0.values().map(|voter| voter.key).collect_set();
         let ours = keys(self);
         let theirs = keys(other);
         ours.difference(&theirs).count() <= 1 && theirs.difference(&ours).count() <= 1

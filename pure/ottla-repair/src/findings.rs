@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use ottla_trees::CollectTree;
+
 use crate::changes::SegmentChanges;
 use crate::loss::{Loss, merged};
 use crate::manifest::AbsentSegments;
@@ -54,7 +56,7 @@ impl Findings {
         let segments = self.unindexed.iter().chain(&self.fileless).map(|(number, _)| number);
         let keys =
             self.gaps.keys().chain(self.with_extra_records.keys()).chain(self.changed.keys());
-        keys.chain(segments).chain(&self.nameless).chain(&self.unknown_ends).copied().collect()
+        keys.chain(segments).chain(&self.nameless).chain(&self.unknown_ends).copied().collect_set()
     }
 
     pub fn gaps_of(&self, number: u64) -> &[Range<i64>] {

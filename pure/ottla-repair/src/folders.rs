@@ -7,11 +7,12 @@
 //! To *import* a folder is to make it a log of this data directory. To *set aside* records is to move them to a `-stray` folder
 //! instead of deleting them. A *leftover* is a folder of a deleted log, or one whose records the write-ahead log also has.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ottla_format::id::TopicIdPartition;
 use ottla_format::kafka_dir::METADATA_FOLDER;
 use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 
 use crate::failure::PlanFailure;
 use crate::listing::{FolderListing, FolderListings};
@@ -160,8 +161,8 @@ impl StartPlan {
         &'a self,
         logs: &'a SurveyedLogs,
     ) -> Vec<(&'a FolderName, Option<&'a SurveyedLog>)> {
-        let by_name: BTreeMap<_, _> =
-            logs.values().map(|log| ((&*log.id.topic, log.id.partition), log)).collect();
+        let by_name =
+            logs.values().map(|log| ((&*log.id.topic, log.id.partition), log)).collect_map();
         let with_log = |name: &'a FolderName| {
             (name, by_name.get(&(&*name.parsed.topic, name.parsed.partition)).copied())
         };
@@ -187,7 +188,11 @@ impl StartPlan {
                 FolderVerdict::Leftover | FolderVerdict::Empty => {}
                 FolderVerdict::Unknown => {
                     let ids: &BTreeSet<_> = ids.get_or_insert_with(|| {
-                        found.logs.values().map(|log| (log.id.topic_id, log.id.partition)).collect()
+                        found
+                            .logs
+                            .values()
+                            .map(|log| (log.id.topic_id, log.id.partition))
+                            .collect_set()
                     });
                     let is_id_taken = listing
                         .owner
@@ -263,10 +268,9 @@ impl StartPlan {
         has_unknown: bool,
     ) -> Result<Option<&'static str>, PlanFailure> {
         let losses = self.losses(logs)?;
-        let known: BTreeSet<_> = self.survey.manifest.losses.iter().map(Loss::key).collect();
+        let known = self.survey.manifest.losses.iter().map(Loss::key).collect_set();
         let with_gaps = self.findings.gaps.keys().filter_map(|number| logs.get(number));
-        let replicated: BTreeSet<_> =
-            with_gaps.filter(|log| log.is_replicated).map(|log| &log.id).collect();
+        let replicated = with_gaps.filter(|log| log.is_replicated).map(|log| &log.id).collect_set();
         let mut skipped = self.findings.skipped.iter().filter_map(|number| logs.get(number));
         let reasons = [
             (self.case == RecoveryCase::ReplayToHole, "the write-ahead log has a hole"),

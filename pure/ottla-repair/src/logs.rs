@@ -3,11 +3,12 @@
 //! A *gap* is a range of a log's offsets whose segment files are missing. *Extra records* are records in a log's folder that do not
 //! fit into that log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_format::error::DiskError;
 use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 
 use crate::extra_records::ExtraRecords;
 use crate::failure::PlanFailure;
@@ -85,7 +86,7 @@ impl StartPlan {
     /// a checkpoint lists these files, only the recorded gap makes the next startup read them.
     fn manifest_before_checkpoint(&self, losses: &[Loss]) -> DirManifest {
         let findings = &self.findings;
-        let new: BTreeSet<_> = losses.iter().map(Loss::key).collect();
+        let new = losses.iter().map(Loss::key).collect_set();
         let ended = findings.earlier.iter().filter(|loss| !new.contains(&loss.key()));
         let mut manifest = self.survey.manifest.clone();
         manifest.losses = losses.iter().chain(ended).cloned().collect();

@@ -5,7 +5,7 @@
 //! records could be read as committed. So startup writes replacement markers into a *gap filler*, a small segment at the last
 //! offsets of the gap.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
@@ -14,6 +14,7 @@ use ottla_format::error::DiskError;
 use ottla_format::index::AbortedTransaction;
 use ottla_format::producers::{EndMarker, ProducerState, Producers};
 use ottla_protocol::records::BatchHeader;
+use ottla_trees::CollectTree;
 
 use crate::listing::{FolderReader, each_header, is_gap_filler};
 
@@ -111,7 +112,7 @@ pub fn ended_since(
     old: &[(i64, ProducerState)],
     moved: &[(i64, ProducerState)],
 ) -> Vec<LostMarker> {
-    let open: BTreeSet<_> = old.iter().map(|(id, state)| (*id, state.transaction_start)).collect();
+    let open = old.iter().map(|(id, state)| (*id, state.transaction_start)).collect_set();
     let ending = |(id, state): &(i64, ProducerState)| {
         Some(LostMarker {
             producer_id: *id,

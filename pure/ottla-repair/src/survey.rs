@@ -16,6 +16,7 @@ use ottla_format::wal::epoch::EpochFile;
 use ottla_format::wal::found::{FoundGroup, NewestFileNote, WalFile, groups};
 use ottla_format::wal::group::{PAGE_BYTES, WalEpochId};
 use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 
 use crate::aside::AsideNote;
 use crate::changes::{DirectAppends, SegmentChanges};
@@ -150,7 +151,7 @@ impl Survey {
         }
         self.wal_damage.lacks_end |= self.lost_file().is_some();
         let stored = self.changes.iter().filter_map(|(number, one)| Some((*number, one.stored()?)));
-        self.stored = stored.collect();
+        self.stored = stored.collect_map();
         Ok(())
     }
 
@@ -165,7 +166,7 @@ impl Survey {
         self.groups.clear();
         self.changes.clear();
         let listed = self.records().map(|one| (one.number, SegmentChanges::after(Some(one))));
-        let listed: BTreeMap<u64, SegmentChanges> = listed.collect();
+        let listed: BTreeMap<u64, SegmentChanges> = listed.collect_map();
         let mut chain_end = from_lsn;
         let mut file = WalBytes::default();
         for index in 0..self.files.len() {
@@ -276,14 +277,14 @@ impl Survey {
     pub fn folders_to_compare(&self) -> BTreeSet<String> {
         let is_crashed = self.checkpoint.is_some() && !self.has_stopped_in_order();
         let all = self.names.iter().filter(|name| is_crashed && !name.is_link);
-        let with_gaps: BTreeSet<_> = self.manifest.losses.iter().map(|loss| &loss.id).collect();
+        let with_gaps = self.manifest.losses.iter().map(|loss| &loss.id).collect_set();
         let is_deleted = |number| self.changes.get(&number).is_some_and(|one| one.is_deleted);
         let records = self.records().filter(|record| !is_deleted(record.number));
         let records = records.filter(|record| record.has_folder || with_gaps.contains(&record.id));
         records
             .map(|record| record.id.to_string())
             .chain(all.map(|name| name.text.clone()))
-            .collect()
+            .collect_set()
     }
 
     fn has_stopped_in_order(&self) -> bool {
@@ -307,13 +308,13 @@ impl Survey {
         let records = self.records();
         let cut_from = |number| self.changes.get(&number).and_then(|changes| changes.cut_from);
         let cut = records.filter(|one| cut_from(one.number).is_some_and(|at| at < one.log_end));
-        cut.map(|record| record.number).collect()
+        cut.map(|record| record.number).collect_set()
     }
 
     /// The local log start offsets that WAL entries after the checkpoint set, by log number.
     pub fn local_log_starts(&self) -> BTreeMap<u64, i64> {
         let starts = self.changes.iter().map(|(number, changes)| (*number, changes.start));
-        starts.filter(|(_, start)| *start > 0).collect()
+        starts.filter(|(_, start)| *start > 0).collect_map()
     }
 
     /// Removes the logs that were moved to `-stray` folders from the checkpoint, and adds them to `ended`.
@@ -331,7 +332,8 @@ impl Survey {
             (record.number, (&record.id, record.segments.iter().any(|one| one.size > 0)))
         });
         let known = listed.chain(created.map(|(number, id)| (number, (id, false))));
-        let known: BTreeMap<_, _> = if used.is_some() { known.collect() } else { BTreeMap::new() };
+        let known: BTreeMap<_, _> =
+            if used.is_some() { known.collect_map() } else { BTreeMap::new() };
         for (note, log) in own {
             let changes = self.changes.get(&log.number);
             let has_ended = match known.get(&log.number) {

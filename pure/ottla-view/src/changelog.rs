@@ -31,7 +31,10 @@ impl Changelog {
 
     pub(crate) fn push(&mut self, entry: Entry) -> Position {
         let last = self.chunks.last().and_then(|chunk| chunk.last());
-        assert!(last.is_none_or(|last| last.change < entry.change), "entries are in the order of their changes");
+        assert!(
+            last.is_none_or(|last| last.change < entry.change),
+            "entries are in the order of their changes"
+        );
         self.heap_bytes += entry.heap_bytes();
         match self.chunks.last_mut() {
             Some(chunk) if chunk.len() < CHUNK_ENTRIES => chunk.push(entry),

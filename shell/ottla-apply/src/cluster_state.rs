@@ -12,6 +12,7 @@ use ottla_client::{Admin, Error};
 use ottla_env::os::OsEnv;
 use ottla_protocol::messages::ListConfigResourcesRequest;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::data_loss::{TTL_KEY, is_same};
 use crate::declaration::Declaration;
@@ -79,7 +80,7 @@ impl ClusterState {
         if declared.is_none_or(|files| files.acls.is_some()) {
             state.acls = match admin.list_acls(&AclFilter::default()).await {
                 Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => None,
-                listed => Some(listed?.into_iter().collect()),
+                listed => Some(listed?.collect_set()),
             };
         }
         if declared.is_none_or(|files| files.quotas.is_some()) {
@@ -88,7 +89,7 @@ impl ClusterState {
                 .await?
                 .into_iter()
                 .map(|quota| (quota.holder, quota.limits))
-                .collect();
+                .collect_map();
         }
         if declared.is_none_or(|files| files.users.is_some()) {
             state.users = admin
@@ -96,7 +97,7 @@ impl ClusterState {
                 .await?
                 .into_iter()
                 .map(|user| (user.name.clone(), user))
-                .collect();
+                .collect_map();
         }
         Ok(state)
     }

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use ottla_trees::CollectTree;
+
 use crate::declaration::{Declaration, DeclaredTopic};
 use crate::yaml::FileLocation;
 
@@ -47,7 +49,7 @@ fn topic<'a>(entry: &'a str, location: &FileLocation) -> Option<(&'a str, Declar
         DeclaredTopic {
             partitions: Some(partitions),
             replicas,
-            settings: settings.into_iter().collect(),
+            settings: settings.collect_map(),
             is_only_created: true,
             owns_settings: false,
         },

@@ -1,9 +1,8 @@
 //! Says which changes of settings cost records.
 
-use std::collections::BTreeSet;
-
 use ottla_client::copying::description::{DescribedSettings, POLICY, TIERED};
 use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
+use ottla_trees::CollectTree;
 
 use crate::change::SettingChange;
 
@@ -80,6 +79,6 @@ pub(crate) fn is_same(one: &str, other: &str) -> bool {
         }
         _ => item.to_owned(),
     };
-    let items = |list: &str| BTreeSet::from_iter(list.split(',').map(str::trim).map(normalized));
+    let items = |list: &str| list.split(',').map(str::trim).map(normalized).collect_set();
     one == other || items(one) == items(other)
 }

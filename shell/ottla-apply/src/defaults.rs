@@ -7,6 +7,7 @@ use ottla_config::resolve::{Overrides, scoped_text};
 use ottla_config::{Layers, Scope, Setting, keys};
 use ottla_env::os::OsEnv;
 use ottla_protocol::ErrorCode;
+use ottla_trees::CollectTree;
 
 use crate::cluster_state::ClusterState;
 use crate::declaration::Declaration;
@@ -32,7 +33,8 @@ pub(crate) async fn read(
             }
         }
     }
-    state.defaults = defaults.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+    state.defaults =
+        defaults.into_iter().filter_map(|(key, value)| Some((key, value?))).collect_map();
     Ok(())
 }
 

@@ -1,7 +1,5 @@
 //! Sends the changes of a plan to the brokers: first to have them validated, and then to make them.
 
-use std::collections::BTreeMap;
-
 use ottla_admin::{CommandResult, Exit, Failure, replicas};
 use ottla_client::admin::{AclFilter, ConfigChange, QuotaHolder};
 use ottla_client::client::Target;
@@ -12,6 +10,7 @@ use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::{AlterClientQuotasRequest, CreateTopicsRequest};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::change::{Change, PlanStep};
 use crate::files;
@@ -155,13 +154,12 @@ impl Execution<'_> {
             });
             errors.find(Error::is_retriable).map_or(Ok(()), Err)
         });
-        let answers = BTreeMap::from_iter(
-            response
-                .await?
-                .topics
-                .into_iter()
-                .map(|one| (one.name, (one.error_code, one.error_message))),
-        );
+        let answers = response
+            .await?
+            .topics
+            .into_iter()
+            .map(|one| (one.name, (one.error_code, one.error_message)))
+            .collect_map();
         let outcomes = request.topics.iter().map(|topic| {
             let (code, message) = answers.get(&topic.name).unwrap_or(&(-1, None));
             Ok(outcome(&topic.name, *code, message.as_deref())?)

@@ -2,8 +2,6 @@
 //! It also refuses one that may lock out the nodes. They notice that only with their next connection, so the cluster would look healthy
 //! and lose a replica with each restart.
 
-use std::collections::BTreeSet;
-
 use ottla_admin::{CommandResult, principals};
 use ottla_client::admin::{AclBinding, ConfigEntry, Resource};
 use ottla_client::{Admin, Client, ClientSecurity, Login, LoginMechanism};
@@ -11,6 +9,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::acl::{ALL_USERS, AclOperation, AclPermission, AclResourceType, WILDCARD};
 use ottla_protocol::private_fields::NodePrincipal;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::change::{Change, PlanStep};
 use crate::cluster_state::ClusterState;
@@ -116,7 +115,7 @@ pub(crate) fn check_node_rights(
 ) -> Option<String> {
     let acls = ClusterAcls::new(state, changes);
     let known = nodes.unwrap_or_default().iter().filter(|node| !node.is_super_user);
-    let mut principals = BTreeSet::from_iter(known.map(|node| node.principal.clone()));
+    let mut principals = known.map(|node| node.principal.clone()).collect_set();
     if principals.remove("") || nodes.is_none() {
         principals.extend(acls.holders_of_cluster_action().cloned());
     }
@@ -133,7 +132,7 @@ fn check_caller_rights(facts: &LockoutFacts, acls: &ClusterAcls<'_>) -> Option<S
     let mut candidates = vec![facts.caller.clone()];
     if facts.caller.is_empty() {
         let named = acls.added.iter().chain(&acls.deleted).map(|(acl, _)| &acl.principal);
-        candidates = BTreeSet::from_iter(named).into_iter().map(|one| vec![one.clone()]).collect();
+        candidates = named.collect_set().into_iter().map(|one| vec![one.clone()]).collect();
     }
     let revoking = candidates.iter().find_map(|principals| {
         acls.revoking(principals, AclOperation::Alter)

@@ -6,6 +6,7 @@
 use ottla_client::admin::Resource;
 use ottla_client::copying::description::{BATCH_BYTES, DescribedSettings, POLICY};
 use ottla_config::alter::without_removed;
+use ottla_trees::CollectTree;
 
 use crate::cluster_state::{TAKES_DEAD_LETTERS, is_internal};
 use crate::declaration::{Declaration, DeclaredSettings, DeclaredTopic};
@@ -32,9 +33,9 @@ impl<'a> DeclaredResource<'a> {
         if !found.values.contains_key("message.format.version") {
             let values = settings.iter().map(|(key, (value, _))| (key.clone(), value.clone()));
             let line = |key: &String| topic.settings.get(key).map_or(location, |(_, line)| line);
-            let stored = without_removed(values.collect()).0.into_iter();
+            let stored = without_removed(values.collect_map()).0.into_iter();
             settings =
-                stored.map(|(key, value)| (key.clone(), (value, line(&key).clone()))).collect();
+                stored.map(|(key, value)| (key.clone(), (value, line(&key).clone()))).collect_map();
         }
         DeclaredResource {
             resource: Resource::Topic(name.to_owned().into()),

@@ -10,6 +10,7 @@ use ottla_protocol::Str;
 use ottla_protocol::acl::{
     AclOperation, AclPatternType, AclPermission, AclResourceType, WILDCARD, check_group_principal,
 };
+use ottla_trees::CollectTree;
 
 use crate::change::{Change, PlanStep, SettingChange, acl_text, quota_text, resource_text};
 use crate::cluster_state::{ClusterState, TAKES_DEAD_LETTERS, is_internal};
@@ -104,7 +105,7 @@ impl Plan {
         let in_use = queues.filter_map(|(settings, _)| Some(&*settings.get(DEAD_LETTER_TOPIC)?.0));
         let of_workers =
             state.groups.values().filter_map(|found| found.values.get(DEAD_LETTER_TOPIC));
-        let in_use = BTreeSet::from_iter(in_use.chain(of_workers.map(String::as_str)));
+        let in_use = in_use.chain(of_workers.map(String::as_str)).collect_set();
         for name in &state.other_topics {
             let is_spared = state.dead_letter_topics.contains(name) || is_of_application(name);
             match is_spared && !options.allows_data_loss {
@@ -337,7 +338,7 @@ impl Plan {
         options: &PlanOptions<'_>,
     ) {
         let Some(acls) = &declared.acls else { return };
-        let named = BTreeSet::from_iter(acls.keys().map(|acl| &acl.principal));
+        let named = acls.keys().map(|acl| &acl.principal).collect_set();
         let mut of_others = BTreeMap::<_, usize>::new();
         let mut undeclared = Vec::from_iter(found.iter().filter(|acl| !acls.contains_key(acl)));
         // The caller may lose its right to delete ACLs with one of the cluster.

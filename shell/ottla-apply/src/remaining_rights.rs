@@ -8,6 +8,7 @@ use ottla_client::admin::{AclBinding, AclFilter};
 use ottla_env::os::OsEnv;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::acl::{AclPatternType, AclResourceType, WILDCARD};
+use ottla_trees::CollectTree;
 
 use crate::change::{Change, PlanStep};
 use crate::cluster_state::ClusterState;
@@ -45,7 +46,7 @@ pub async fn of_last_acls(
     changes: &[PlanStep],
 ) -> CommandResult<Vec<String>> {
     let mut deleted = BTreeSet::new();
-    let mut left = BTreeSet::from_iter(state.acls.iter().flatten());
+    let mut left = state.acls.iter().flatten().collect_set();
     for step in changes {
         match &step.change {
             Change::CreateAcl(acl) => _ = left.insert(acl),

@@ -6,6 +6,7 @@ use hyper::Method;
 use ottla_admin::registry::{FetchedSchema, NamedVersion, RegistryClient, escaped};
 use ottla_admin::{CommandResult, Failure};
 use ottla_schema::CompatibilityLevel;
+use ottla_trees::CollectTree;
 use serde_json::{Value, json};
 
 use crate::declaration::{Declaration, DeclaredSchema, DeclaredSubject};
@@ -33,7 +34,7 @@ impl<'a> SchemaPlan<'a> {
         declared: &'a Declaration,
     ) -> CommandResult<SchemaPlan<'a>> {
         let mut plan = SchemaPlan::default();
-        let mut waiting = BTreeSet::from_iter(declared.subjects.keys().map(String::as_str));
+        let mut waiting = declared.subjects.keys().map(String::as_str).collect_set();
         let mut growing = BTreeSet::new();
         while let Some(&first) = waiting.first() {
             let is_ready = |name: &&str| {
@@ -149,7 +150,7 @@ impl<'a> SchemaPlan<'a> {
             .map(|(name, _)| name)
             .chain(&self.invalid)
             .map(ToString::to_string)
-            .collect()
+            .collect_set()
     }
 
     pub fn lines(&self) -> impl Iterator<Item = String> {

@@ -17,6 +17,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::acl::AclResourceType;
 use ottla_protocol::private_fields::NodePrincipal;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::change::{Change, PlanStep};
 use crate::cluster_state::ClusterState;
@@ -145,8 +146,7 @@ impl StartupApply {
             && declared.errors.is_empty()
             && let Ok(state) = ClusterState::read(admin, Some(&declared)).await
         {
-            let left =
-                BTreeSet::from_iter(Plan::new(&declared, &state, &PlanOptions::default()).extras);
+            let left = Plan::new(&declared, &state, &PlanOptions::default()).extras.collect_set();
             self.extras.retain(|extra| left.contains(extra));
         }
     }
@@ -321,7 +321,7 @@ impl StartupApply {
                 .iter()
                 .map(|step| step.error(format_args!("{step} needs `ottla apply` or a restart"))),
         );
-        self.pending = Some(steps.iter().map(identity).collect());
+        self.pending = Some(steps.iter().map(identity).collect_set());
         steps
     }
 

@@ -224,7 +224,10 @@ impl<E: Env> PackCopier<E> {
         if let Some((_, reason)) = restarts.pop_first() {
             return Err(BackupError::Unsettled(reason));
         }
-        assert!(places.iter().all(|one| self.end_of(one) >= goals[&one.key()]), "a restore point has all records below its cut");
+        assert!(
+            places.iter().all(|one| self.end_of(one) >= goals[&one.key()]),
+            "a restore point has all records below its cut"
+        );
         Ok(self.progress.bytes() - before)
     }
 

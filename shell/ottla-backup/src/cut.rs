@@ -15,6 +15,7 @@ use ottla_client::backup_call::{BACKUP_HOLD_MAX, BackupCall};
 use ottla_client::{Client, Lane};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 
 use crate::error::{BackupError, BackupResult};
 use crate::source::{self, EARLIEST, LATEST, PlaceOffsets, SourceLayout, SourcePlace};
@@ -52,7 +53,9 @@ impl CutFinder {
         };
         let logs = topic.partitions.iter().enumerate();
         CutFinder {
-            logs: logs.map(|(index, one)| ((topic.id, index), DecisionLog::at(one.end))).collect(),
+            logs: logs
+                .map(|(index, one)| ((topic.id, index), DecisionLog::at(one.end)))
+                .collect_map(),
         }
     }
 

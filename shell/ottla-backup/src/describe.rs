@@ -20,6 +20,7 @@ use ottla_protocol::messages::{AccessControlEntryRecord, ClientQuotaRecord, Conf
 use ottla_protocol::private_fields::SnapshotLineage;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_raft::lineage::{self, Lineage};
+use ottla_trees::CollectTree;
 
 use crate::error::{BackupError, BackupResult};
 use crate::source::{self, SourceLayout};
@@ -57,9 +58,9 @@ pub(crate) fn mark_node_defaults(point: &mut BackupPoint) {
         }
         _ => None,
     });
-    let layers = Layers::default().with_dynamic(BTreeMap::new(), shared.collect());
+    let layers = Layers::default().with_dynamic(BTreeMap::new(), shared.collect_map());
     let default = |key| Some((key, topic_key(&layers, &Overrides::new(), key)?.value?));
-    let defaults = BTreeMap::from_iter(compared_keys().into_iter().filter_map(default));
+    let defaults = compared_keys().into_iter().filter_map(default).collect_map();
     for setting in point.topics.iter_mut().flat_map(|topic| &mut topic.inherited) {
         setting.is_of_node =
             defaults.get(setting.key.as_str()).map(String::as_str) != Some(setting.value.as_str());
@@ -131,8 +132,7 @@ fn without_topics(
         MetadataRecord::Topic(topic) => !listed.insert((topic.name.clone(), topic.topic_id)),
         _ => true,
     });
-    let seen: BTreeSet<_> =
-        layout.cluster.topics.values().map(|one| (one.name.clone(), one.id)).collect();
+    let seen = layout.cluster.topics.values().map(|one| (one.name.clone(), one.id)).collect_set();
     match listed.symmetric_difference(&seen).next() {
         Some((name, _)) => Err(BackupError::Unsettled(format!(
             "topic \"{name}\" is being created or deleted, or this user may not describe it"

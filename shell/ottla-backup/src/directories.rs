@@ -28,6 +28,7 @@ use ottla_log::kafka_dir::{
 use ottla_log::segment::names::{self, SegmentFileKind};
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::image::ResourceType;
+use ottla_trees::CollectTree;
 
 use crate::error::{BackupError, BackupResult};
 use crate::progress::BackupProgress;
@@ -198,7 +199,7 @@ fn differences(point: &BackupPoint, layout: &RestoredLayout<'_>) -> Vec<String> 
         ));
     }
     let pinned = layout.pinned_settings().map(|(_, one)| format!("{}={}", one.key, one.value));
-    let pinned = Vec::from_iter(BTreeSet::from_iter(pinned));
+    let pinned = Vec::from_iter(pinned.collect_set());
     if !pinned.is_empty() {
         found.push(format!(
             "the topics have these defaults of the source's nodes as their own: {}",
@@ -382,7 +383,7 @@ impl<E: Env> DirectoryRestore<'_, E> {
                 .map_err(failed(path))?;
         }
         let folders: BTreeSet<&Path> =
-            files.iter().flat_map(|path| path.ancestors().skip(1).take(2)).collect();
+            files.iter().flat_map(|path| path.ancestors().skip(1).take(2)).collect_set();
         for folder in folders.into_iter().rev() {
             disk.sync_dir(folder).map_err(failed(folder))?;
         }

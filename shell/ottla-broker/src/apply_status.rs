@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_client::NewTopic;
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 
 #[derive(Default)]
@@ -19,7 +20,8 @@ impl ApplyStatus {
     /// Until [`Self::report`], the node is not ready, and does not auto-create these topics. A client that waits for the port would
     /// otherwise create them first, with the default settings.
     pub fn begin(&self, topics: Vec<NewTopic>) {
-        *self.awaited_topics.lock() = Some(topics.iter().map(|topic| topic.name.clone()).collect());
+        *self.awaited_topics.lock() =
+            Some(topics.iter().map(|topic| topic.name.clone()).collect_set());
         self.set_waiting_topics(topics);
     }
 

@@ -7,6 +7,7 @@ use ottla_client::extensions::NextRecord;
 use ottla_env::Env;
 use ottla_protocol::records::{batches, records};
 use ottla_replica_manager::{HostedPartition, PartitionKey, TierRead};
+use ottla_trees::CollectTree;
 
 use crate::log::ReadOptions;
 
@@ -94,8 +95,10 @@ fn read<E: Env>(
     };
     let next = if slices.next_offset > from { slices.next_offset } else { options.upper };
     let aborted = aborted.unwrap_or_else(|| partition.log.aborted_transactions(from, next));
-    let aborted: BTreeMap<_, _> =
-        aborted.iter().map(|one| ((one.producer_id, one.first_offset), one.last_offset)).collect();
+    let aborted = aborted
+        .iter()
+        .map(|one| ((one.producer_id, one.first_offset), one.last_offset))
+        .collect_map();
     for batch in batches(&slices.into_bytes()) {
         let (header, batch) = batch.ok()?;
         let producer = header.producer_id;

@@ -19,6 +19,7 @@ use ottla_protocol::messages::DescribeGroupsRequest;
 use ottla_protocol::private_fields::QueueProgress;
 use ottla_protocol::{Str, Uuid};
 use ottla_queue::{QueueCounts, QueueWork, StallClock};
+use ottla_trees::CollectTree;
 
 use crate::api::handlers::describe_share_group_offsets::of_own_group;
 use crate::drivers::queues::QueueStall;
@@ -162,7 +163,7 @@ async fn groups_with_members<E: Env>(node: &Node<E>) -> Vec<(Str, BTreeSet<Str>)
                 {
                     let topics =
                         group.members.values().flat_map(|member| member.profile.topics.iter());
-                    found.push((id.clone(), topics.cloned().collect()));
+                    found.push((id.clone(), topics.cloned().collect_set()));
                 }
             }
         });

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use crate::topic_partition::TopicPartition;
 
@@ -98,7 +99,7 @@ fn order(member: &Member) -> (bool, &str) {
 /// The existing topics that at least one member subscribed to.
 fn wanted_topics(members: &[Member], counts: &BTreeMap<Str, i32>) -> BTreeSet<Str> {
     let wanted = members.iter().flat_map(|member| &member.topics);
-    wanted.filter(|topic| counts.contains_key(*topic)).cloned().collect()
+    wanted.filter(|topic| counts.contains_key(*topic)).cloned().collect_set()
 }
 
 #[cfg(test)]

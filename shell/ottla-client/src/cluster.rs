@@ -7,6 +7,7 @@ use ottla_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 /// A broker with the address that clients use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,7 +103,7 @@ impl Cluster {
             };
             (known.id, known)
         });
-        self.brokers = brokers.collect();
+        self.brokers = brokers.collect_map();
         for topic in response.topics {
             if let Some(mut topic) = Topic::from_response(topic) {
                 if let Some(known) = self.topics.remove(&topic.name) {

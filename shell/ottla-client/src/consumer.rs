@@ -13,6 +13,7 @@ use ottla_cursor::LogPosition;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
 use ottla_protocol::records::{RecordFingerprint, TimestampType};
+use ottla_trees::CollectTree;
 use tokio::sync::{Notify, mpsc};
 
 use crate::assignor::Assignor;
@@ -184,7 +185,7 @@ impl<E: Env> Consumer<E> {
     /// Reads these partitions, without joining the group. They begin at the group's committed offsets, or where `reset`
     /// says.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
-        let wanted: BTreeSet<TopicPartition> = partitions.into_iter().collect();
+        let wanted: BTreeSet<TopicPartition> = partitions.collect_set();
         self.membership = None;
         self.set_assigned(&wanted);
     }
@@ -194,7 +195,7 @@ impl<E: Env> Consumer<E> {
     /// # Errors
     /// If no group is configured.
     pub fn subscribe(&mut self, topics: impl IntoIterator<Item = Str>) -> Result<()> {
-        let topics: BTreeSet<Str> = topics.into_iter().collect();
+        let topics: BTreeSet<Str> = topics.collect_set();
         self.join(WantedTopics::Named(topics.into_iter().collect()))
     }
 
@@ -448,7 +449,7 @@ impl<E: Env> Consumer<E> {
             let committed = Committed { offset, leader_epoch: epoch, metadata: Str::default() };
             (state.committed != Some(offset)).then(|| (partition.clone(), committed))
         });
-        moved.collect()
+        moved.collect_map()
     }
 
     /// Removes partitions that are not wanted, adds the missing ones, and keeps the positions of the rest.

@@ -244,7 +244,8 @@ impl<E: Env> Client<E> {
             if is_empty && is_same_step(reader) && end == reader.cursor.position().offset {
                 reader.cursor.skip_comparison(view);
             }
-            step.has_checked = if reader.cursor.is_verified() { step.was_checking } else { !is_same_step(reader) };
+            step.has_checked =
+                if reader.cursor.is_verified() { step.was_checking } else { !is_same_step(reader) };
         }
         Ok(())
     }

@@ -17,6 +17,7 @@ use ottla_protocol::Str;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader, crc32c};
+use ottla_trees::CollectTree;
 
 use crate::admin::overlap::overlapped;
 use crate::client::{Client, Lane, Target};
@@ -218,7 +219,8 @@ impl<E: Env> WaveSender<'_, E> {
         offsets: &mut [i64],
     ) -> Result<(), RelayFailure> {
         let Some(widest) = waves.first() else { return Ok(()) };
-        let names: BTreeSet<Str> = widest.iter().map(|one| one.partition.topic.clone()).collect();
+        let names: BTreeSet<Str> =
+            widest.iter().map(|one| one.partition.topic.clone()).collect_set();
         let cluster = self.client.topics(&Vec::from_iter(names), false).await?;
         let mut requests = BTreeMap::<(usize, i32), Vec<&NumberedBatch>>::new();
         for (depth, wave) in waves.iter().enumerate() {

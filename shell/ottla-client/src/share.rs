@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 use tokio::sync::mpsc;
 
 use crate::client::{Client, Lane};
@@ -143,7 +144,7 @@ impl<E: Env> ShareConsumer<E> {
 
     /// Takes records from these topics, in place of earlier ones. A topic need not exist yet.
     pub fn subscribe(&mut self, topics: impl IntoIterator<Item = impl Into<Str>>) {
-        self.membership.subscribe(topics.into_iter().map(Into::into).collect());
+        self.membership.subscribe(topics.into_iter().map(Into::into).collect_set());
     }
 
     /// Leaves the group, so that the other members get this one's partitions. The records at hand stay locked, and can be

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::RawTaggedField;
 use ottla_protocol::private_fields::{WaitCount, WaitCounts};
+use ottla_trees::CollectTree;
 
 /// The kind of request that waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,6 +88,6 @@ impl WaitReport {
             let cause = *causes(wait.node).get(usize::try_from(wait.cause).ok()?)?;
             Some(((side, cause), wait.micros))
         });
-        Some(WaitReport { clock_micros, requests, waits: waits.collect() })
+        Some(WaitReport { clock_micros, requests, waits: waits.collect_map() })
     }
 }

@@ -1,6 +1,5 @@
 //! The console's page that shows the traffic from producers to topics to groups as a graph.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_client::admin::WriteRate;
@@ -13,6 +12,7 @@ use ottla_http::route::{HttpRoute, RouteRight};
 use ottla_protocol::acl::AclOperation::{Describe, Read};
 use ottla_protocol::acl::AclResourceType::{Cluster, Topic};
 use ottla_protocol::acl::CLUSTER_NAME;
+use ottla_trees::CollectTree;
 
 use super::frame;
 use super::groups::VisibleGroup;
@@ -129,7 +129,7 @@ fn keep_found(query: &TableQuery, links: &mut Vec<FlowLink>) {
         return;
     }
     let found = links.iter().filter(|link| is_found(link));
-    let other_sides: BTreeSet<_> = found.map(|link| (!link.is_group, link.topic.clone())).collect();
+    let other_sides = found.map(|link| (!link.is_group, link.topic.clone())).collect_set();
     links.retain(|link| {
         is_found(link) || other_sides.contains(&(link.is_group, link.topic.clone()))
     });

@@ -22,6 +22,7 @@ use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use ottla_trees::CollectTree;
 use tokio::sync::{mpsc, watch};
 
 /// Statistics count as fresh for this long, or for ten times as long as they took to collect.
@@ -208,7 +209,7 @@ impl StatsCollector {
             let incomplete = groups.iter().filter(|group| group.error.is_some());
             stats.silent.extend(incomplete.map(|group| group.listing.coordinator));
             stats.silent.extend(failed.into_keys());
-            (stats.groups, stats.has_groups) = (groups.iter().map(backlog).collect(), true);
+            (stats.groups, stats.has_groups) = (groups.iter().map(backlog).collect_map(), true);
         }
         for (id, node, topics) in reports.into_iter().flatten() {
             stats.nodes.insert(id, node);

@@ -1,6 +1,6 @@
 //! `/schemas`: schemas by id and by guid.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use ottla_http::answer::HttpResponse;
 use ottla_http::error::{HttpError, HttpResult};
@@ -8,6 +8,7 @@ use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_schema::registry::{
     Registry, RegistryCode, RegistryError, SchemaGuid, SoftDeleted, SubjectVersion,
 };
+use ottla_trees::CollectTree;
 use serde_json::json;
 
 use super::request::SchemaCall;
@@ -27,7 +28,7 @@ pub(super) async fn text(call: SchemaCall) -> HttpResult<HttpResponse> {
 pub(super) async fn subjects(call: SchemaCall) -> HttpResult<HttpResponse> {
     let found = every(&call).await?;
     let shown = found.iter().filter(|one| call.deleted().shows(one.is_deleted));
-    show(&call.page(shown.map(|one| one.subject.as_str()).collect::<BTreeSet<_>>())?)
+    show(&call.page(shown.map(|one| one.subject.as_str()).collect_set())?)
 }
 
 pub(super) async fn versions(call: SchemaCall) -> HttpResult<HttpResponse> {
@@ -42,7 +43,7 @@ pub(super) async fn versions(call: SchemaCall) -> HttpResult<HttpResponse> {
 
 pub(super) async fn of_guid(call: SchemaCall) -> HttpResult<HttpResponse> {
     let found = every(&call).await?;
-    let ids: BTreeSet<_> = found.iter().map(|one| (one.subject.context(), one.id)).collect();
+    let ids = found.iter().map(|one| (one.subject.context(), one.id)).collect_set();
     show(&call.page(ids.into_iter().map(|(context, id)| json!({"context": context, "id": id})))?)
 }
 
@@ -56,8 +57,11 @@ pub(super) async fn all(call: SchemaCall) -> HttpResult<HttpResponse> {
             .is_none_or(|name| one.schema.rules.as_ref().is_some_and(|all| all.has_type(name)))
     };
     let found = call.registry.read(|registry| {
-        let mut subjects: BTreeMap<_, Vec<_>> =
-            registry.subjects(&prefix, deleted).into_iter().map(|one| (one, Vec::new())).collect();
+        let mut subjects: BTreeMap<_, Vec<_>> = registry
+            .subjects(&prefix, deleted)
+            .into_iter()
+            .map(|one| (one, Vec::new()))
+            .collect_map();
         let aliases =
             registry.aliases().filter(|(alias, _)| call.flag("aliases") && call.may_see(alias));
         for (alias, target) in aliases {

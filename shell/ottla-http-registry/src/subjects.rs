@@ -1,6 +1,5 @@
 //! `/subjects` and `/compatibility`: the versions of subjects, and their changes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_http::answer::HttpResponse;
@@ -9,6 +8,7 @@ use ottla_protocol::acl::AclOperation;
 use ottla_schema::registry::{
     RegistryChange, RegistryCode, SchemaDraft, SoftDeleted, Subject, VersionChoice,
 };
+use ottla_trees::CollectTree;
 use serde_json::json;
 
 use super::request::SchemaCall;
@@ -40,7 +40,7 @@ pub(super) async fn referrers(call: SchemaCall) -> HttpResult<HttpResponse> {
     let ids = call.read(|registry, subject| {
         let target = registry.version(subject, choice, SoftDeleted::Included)?;
         let shown = registry.referrers(&target).filter(|one| call.deleted().shows(one.is_deleted));
-        Ok(shown.map(|one| one.id).collect::<BTreeSet<_>>())
+        Ok(shown.map(|one| one.id).collect_set())
     });
     show(&call.page(ids.await?)?)
 }

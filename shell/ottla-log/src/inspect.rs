@@ -17,6 +17,7 @@ use ottla_repair::plan::StartPlan;
 pub use ottla_repair::plan::StartRepair;
 use ottla_repair::survey::SurveyedLog;
 use ottla_repair::wal_replay::{RecoveryCase, case_of};
+use ottla_trees::CollectTree;
 
 use crate::data_dir::read_identity;
 use crate::error::{DiskError, SYNC, if_there};
@@ -165,7 +166,7 @@ pub fn accept<D: Disk>(disk: &D, root: &Path, topic: Option<&str>) -> Result<Vec
     let recorded = manifest::read(disk, root)?.losses;
     let mut kept = recorded.clone();
     mark_accepted(&mut kept, &gaps);
-    let listed: BTreeSet<_> = kept.iter().map(Loss::key).collect();
+    let listed = kept.iter().map(Loss::key).collect_set();
     kept.extend(gaps.into_iter().filter(|gap| !listed.contains(&gap.key())));
     if kept != recorded {
         refuse_open_end(disk, root, &accepted, &recorded)?;
@@ -210,8 +211,8 @@ fn refuse_open_end<D: Disk>(
     recorded: &[Loss],
 ) -> Result<(), OpenError> {
     let Some(exported) = migration::unused_export(disk, root)? else { return Ok(()) };
-    let ends: BTreeSet<_> = exported.partitions.iter().map(|log| (&log.id, log.log_end)).collect();
-    let known: BTreeSet<_> = recorded.iter().map(|loss| (&loss.id, loss.offsets.end)).collect();
+    let ends = exported.partitions.iter().map(|log| (&log.id, log.log_end)).collect_set();
+    let known = recorded.iter().map(|loss| (&loss.id, loss.offsets.end)).collect_set();
     let mut gaps = losses.iter().map(|loss| (&loss.id, loss.offsets.end));
     let Some((id, _)) = gaps.find(|end| ends.contains(end) && !known.contains(end)) else {
         return Ok(());
@@ -411,7 +412,7 @@ pub fn read_aside<D: Disk>(
     let mut committed = BTreeSet::new();
     let mut doubted = Vec::new();
     let bases: BTreeSet<i64> =
-        aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect();
+        aside::log_files(disk, &log.path)?.iter().map(|file| file.0).collect_set();
     let mut next = 0;
     let first_pass = each_batch(disk, &log.path, |header, batch| {
         // Offsets are skipped between two files. That may be compaction, but a damaged or missing file could also have aborted the

@@ -1,6 +1,6 @@
 //! Copies ACLs and quotas, on request. It removes none from the target.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use ottla_client::admin::{AclBinding, AclFilter, AclPatternType, AclResourceType
 use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::acl::WILDCARD;
+use ottla_trees::CollectTree;
 
 use crate::context::MirrorContext;
 use crate::error::MirrorError::{Source, Target};
@@ -38,7 +39,8 @@ pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>) -> Infallible {
 }
 
 pub(crate) async fn copy<E: Env>(context: &MirrorContext<E>) {
-    let topics = context.progress.lock().partitions.keys().map(|one| one.topic.clone()).collect();
+    let topics =
+        context.progress.lock().partitions.keys().map(|one| one.topic.clone()).collect_set();
     let copied = async { AccessPlan::find(context, &topics).await?.carry_out(context).await };
     match copied.await {
         Ok(()) => context.progress.lock().unblock(&Obstacle::Access),
@@ -59,7 +61,7 @@ impl AccessPlan {
         let all = AclFilter::default();
         if context.options.with_acls {
             let wanted = source.list_acls(&all).await.map_err(Source)?;
-            let present = BTreeSet::from_iter(target.list_acls(&all).await.map_err(Target)?);
+            let present = target.list_acls(&all).await.map_err(Target)?.collect_set();
             for acl in wanted {
                 match copy_of(&acl, &context.options, copied) {
                     Some(copy) => plan.acls.extend((!present.contains(&copy)).then_some(copy)),
@@ -69,7 +71,7 @@ impl AccessPlan {
         }
         if context.options.with_quotas {
             let present = target.list_quotas().await.map_err(Target)?.into_iter();
-            let present = BTreeMap::from_iter(present.map(|one| (one.holder, one.limits)));
+            let present = present.map(|one| (one.holder, one.limits)).collect_map();
             for mut quota in source.list_quotas().await.map_err(Source)? {
                 let known = present.get(&quota.holder);
                 quota.limits.retain(|key, limit| known.and_then(|all| all.get(key)) != Some(limit));

@@ -1,7 +1,7 @@
 //! The final check of a one-off mirror (one that ends when it has caught up). It describes each topic's copy in the target cluster,
 //! and checks that the target still has the records of earlier runs. It usually reads only a few records, while `verify` reads all.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use ottla_env::Env;
 use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
+use ottla_trees::CollectTree;
 
 use crate::context::MirrorContext;
 use crate::error::MirrorError::{Source, Target};
@@ -132,7 +133,7 @@ pub(crate) async fn describe_pairs<E: Env>(
 }
 
 fn differences(sides: &(TopicDescription, TopicDescription)) -> Vec<(MirrorVerdict, String)> {
-    let settings = setting_differences(&sides.0, &sides.1, &BTreeSet::from_iter(compared_keys()));
+    let settings = setting_differences(&sides.0, &sides.1, &compared_keys().collect_set());
     let mut found = shape_verdicts(&sides.0, &sides.1);
     found.extend(settings.into_iter().map(|one| (Differs, one)));
     found
@@ -326,7 +327,7 @@ pub(crate) async fn logs<E: Env>(client: &Client<E>, topics: &[&Topic]) -> Resul
     // The lookup returns only when it has found every offset.
     let starts = find(OffsetSpec::Earliest).await?;
     let ends = find(OffsetSpec::Latest).await?;
-    Ok(starts.into_iter().zip(ends).map(|((at, start), (_, end))| (at, start..end)).collect())
+    Ok(starts.into_iter().zip(ends).map(|((at, start), (_, end))| (at, start..end)).collect_map())
 }
 
 pub(crate) fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {

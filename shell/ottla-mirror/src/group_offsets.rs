@@ -14,6 +14,7 @@ use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::context::MirrorContext;
 use crate::error::{MirrorError, MirrorResult};
@@ -50,7 +51,7 @@ impl SourceGroup {
             found => found?,
         };
         let start = |offset| Committed { offset, leader_epoch: -1, metadata: Str::default() };
-        Ok(found.into_iter().filter_map(|(at, one)| Some((at, start(one.start?)))).collect())
+        Ok(found.into_iter().filter_map(|(at, one)| Some((at, start(one.start?)))).collect_map())
     }
 
     /// Fails with NON_EMPTY_GROUP if the group has members.
@@ -60,7 +61,7 @@ impl SourceGroup {
         offsets: &OffsetsOfGroup,
     ) -> Result<()> {
         if self.is_share {
-            let starts = offsets.iter().map(|(at, one)| (at.clone(), one.offset)).collect();
+            let starts = offsets.iter().map(|(at, one)| (at.clone(), one.offset)).collect_map();
             return Admin::new(target.clone()).set_share_group_offsets(&self.name, &starts).await;
         }
         let deadline = target.env().now() + target.options().api_timeout;

@@ -17,6 +17,7 @@ use ottla_client::offsets::Committed;
 use ottla_client::{Isolation, OffsetSpec, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::context::{MirrorContext, pause_after};
 use crate::error::MirrorError::{Incomplete, Source, Target};
@@ -132,7 +133,7 @@ impl GroupTranslator {
         let mut groups = SourceGroup::list(&context.source).await.map_err(Source)?;
         self.note_left_out(context, &groups);
         groups.retain(|one| context.options.groups.has(&one.name));
-        let names = BTreeSet::from_iter(groups.iter().map(|one| &one.name));
+        let names = groups.iter().map(|one| &one.name).collect_set();
         self.settled.retain(|name, _| names.contains(name));
         context.progress.lock().keep_obstacles(|obstacle| match obstacle {
             Obstacle::Group(name) => names.contains(name),

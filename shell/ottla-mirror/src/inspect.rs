@@ -1,7 +1,7 @@
 //! The dry run and `verify`. Both make the mirror's decisions and change nothing. Whatever a dry run would copy is a fault for
 //! `verify`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use ottla_client::admin::{AclBinding, AclOperation};
@@ -9,6 +9,7 @@ use ottla_client::copying::walk::{first_record, offset};
 use ottla_client::{Client, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use crate::access::AccessPlan;
 use crate::context::{MirrorContext, has_topic};
@@ -222,7 +223,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         let offsets = group.offsets(&context.source).await.map_err(Source)?;
         let (copied, others): (Vec<_>, Vec<_>) =
             offsets.keys().partition(|one| self.copied.contains(&one.topic));
-        for topic in BTreeSet::from_iter(others.iter().map(|one| &one.topic)) {
+        for topic in others.iter().map(|one| &one.topic).collect_set() {
             self.add(LeftOut, thing, format!("its offsets in topic {topic}, which is not copied"));
         }
         if copied.is_empty() {
@@ -334,8 +335,7 @@ impl<E: Env> MirrorInspection<'_, E> {
         for quota in &plan.quotas {
             let name = |name: &Option<Str>| name.as_deref().unwrap_or("<default>").to_owned();
             let holder = Vec::from_iter(quota.holder.iter().map(|(part, one)| (part, name(one))));
-            let limits =
-                BTreeMap::from_iter(quota.limits.iter().map(|(key, one)| (key, one.to_string())));
+            let limits = quota.limits.iter().map(|(key, one)| (key, one.to_string())).collect_map();
             let limits = settings::listed(&Vec::from_iter(limits));
             self.add(Copy, ("quota", &settings::listed(&holder)), format!("{lacks}{limits}"));
         }

@@ -11,6 +11,7 @@ use ottla_client::copying::walk::offsets;
 use ottla_client::{Client, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use crate::lease::ALIVE;
 use crate::options::MirrorOptions;
@@ -53,7 +54,7 @@ impl UpstreamNotes {
         let key = origin_key(&topic.name);
         let notes = self.0.values().filter_map(|table| table.entries.get(&key));
         let upstream = notes.flat_map(|note| serde_json::from_str::<Vec<String>>(note)).flatten();
-        upstream.chain((!topic.id.is_zero()).then(|| topic.id.to_string())).collect()
+        upstream.chain((!topic.id.is_zero()).then(|| topic.id.to_string())).collect_set()
     }
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct TargetTopicIds<'a>(BTreeMap<String, &'a Str>);
 impl<'a> TargetTopicIds<'a> {
     pub(crate) fn new(target: &'a Cluster) -> Self {
         let topics = target.topics.values().filter(|one| one.error_code == 0);
-        TargetTopicIds(topics.map(|one| (one.id.to_string(), &one.name)).collect())
+        TargetTopicIds(topics.map(|one| (one.id.to_string(), &one.name)).collect_map())
     }
 
     /// The topic of the target from which the records of `topic` come. `copy` is the name that it would get there.

@@ -3,7 +3,6 @@
 //! A session is one stretch of copying with one transactional producer. A one-off mirror ends when it has caught up. Only one
 //! instance at a time owns a mirror's name and copies.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use ottla_client::copying::walk::{MARKERS_MAX, offsets};
 use ottla_client::{Client, Error, Isolation, OffsetSpec};
 use ottla_env::Env;
 use ottla_protocol::ErrorCode;
+use ottla_trees::CollectTree;
 use tokio::sync::{oneshot, watch};
 
 use crate::context::{MirrorContext, OwnedTask};
@@ -272,7 +272,7 @@ async fn await_markers<E: Env>(context: &MirrorContext<E>) {
     let end = |one: &PartitionProgress| {
         Some((one.route.target.clone(), one.copy.map.last()?.target_end()))
     };
-    let mut ends = BTreeMap::from_iter(context.progress.lock().partitions.values().filter_map(end));
+    let mut ends = context.progress.lock().partitions.values().filter_map(end).collect_map();
     let deadline = context.now() + MARKERS_MAX;
     while !ends.is_empty() && context.now() < deadline {
         let asked = Vec::from_iter(ends.keys().cloned());

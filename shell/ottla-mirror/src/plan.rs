@@ -13,6 +13,7 @@ use ottla_client::admin::Resource;
 use ottla_client::cluster::{Cluster, Topic};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use crate::context::MirrorContext;
 use crate::error::MirrorError::{Source, Target};
@@ -89,7 +90,9 @@ impl RoutePlanner {
         self.note_named(context, view);
         let mut sources =
             Vec::from_iter(view.topics.iter().filter(|one| !self.looping.contains_key(&one.name)));
-        self.schemas.review(context, sources.iter().map(|one| one.name.clone()).collect()).await?;
+        self.schemas
+            .review(context, sources.iter().map(|one| one.name.clone()).collect_set())
+            .await?;
         sources.retain(|one| {
             let has_begun = book.has_topic(&context.options.target_name(&one.name));
             !self.schemas.holds(&one.name, has_begun)
@@ -178,7 +181,7 @@ impl RoutePlanner {
             .hidden
             .iter()
             .map(|(name, error)| (name.clone(), Source(error.clone()).to_string()));
-        let mut faults = BTreeMap::from_iter(hidden);
+        let mut faults = hidden.collect_map();
         let has_end = context.options.until_caught_up;
         // A continuous mirror does not fail here, because the topic may still be created.
         if has_end {
@@ -207,7 +210,7 @@ impl RoutePlanner {
         (view, book): (&SourceView, &PositionBook),
         routes: &[Arc<CopyRoute>],
     ) -> Vec<(TopicPartition, i64)> {
-        let routed = BTreeSet::from_iter(routes.iter().map(|route| &route.source.topic));
+        let routed = routes.iter().map(|route| &route.source.topic).collect_set();
         let is_held =
             |one: &&Topic| !routed.contains(&one.name) && !self.looping.contains_key(&one.name);
         let mut held = Vec::new();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ottla_client::TopicPartition;
 use ottla_env::MonoTime;
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::foreign::ForeignOffsets;
@@ -181,8 +182,10 @@ impl ProgressState {
             self.partitions.insert(source, new);
         }
         let since = |source: &TopicPartition| self.held.get(source).map_or(now, |(_, at)| *at);
-        self.held =
-            held.into_iter().map(|(source, at)| (source.clone(), (at, since(&source)))).collect();
+        self.held = held
+            .into_iter()
+            .map(|(source, at)| (source.clone(), (at, since(&source))))
+            .collect_map();
         if self.held.is_empty() {
             self.held_lag = 0;
         }

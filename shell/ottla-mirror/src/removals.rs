@@ -1,7 +1,7 @@
 //! Checks regularly that the target of a running mirror still has the copied records. A standby cluster whose topic was emptied
 //! must not look healthy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use ottla_client::TopicPartition;
 use ottla_client::copying::description::{TOPICS, compared_keys, describe};
 use ottla_env::Env;
-use ottla_protocol::{Str, Uuid};
+use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 
 use crate::audit::{logs, missing_copies};
 use crate::context::{MirrorContext, pause_after};
@@ -52,8 +53,7 @@ async fn check<E: Env>(
             .values()
             .map(|one| (Arc::clone(&one.route), one.copy.map.clone())),
     );
-    let names =
-        BTreeSet::<Str>::from_iter(copied.iter().map(|(route, _)| route.target.topic.clone()));
+    let names = copied.iter().map(|(route, _)| route.target.topic.clone()).collect_set();
     let names = Vec::from_iter(names);
     let target = context.target.metadata(Some(&names)).await.map_err(Target)?;
     let copies = Vec::from_iter(names.iter().filter_map(|name| target.topic(name)));
@@ -67,9 +67,9 @@ async fn check<E: Env>(
     let mut faults = BTreeMap::new();
     let mut next = ExplainedOffsets::new();
     if !copied.is_empty() {
-        let names = Vec::from_iter(BTreeSet::from_iter(
-            copied.iter().map(|(route, _)| route.source.topic.clone()),
-        ));
+        let names = Vec::from_iter(
+            copied.iter().map(|(route, _)| route.source.topic.clone()).collect_set(),
+        );
         let source = context.source.metadata(Some(&names)).await.map_err(Source)?;
         let originals = Vec::from_iter(names.iter().filter_map(|name| source.topic(name)));
         let mut in_source = logs(&context.source, &originals).await.map_err(Source)?;

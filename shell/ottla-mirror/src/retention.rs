@@ -5,6 +5,7 @@ use ottla_client::copying::description::{
     is_tier_key,
 };
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 /// The result of [`judge`].
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -49,7 +50,7 @@ pub(crate) fn judge(
 /// The values that the copy of this topic should have.
 pub(crate) fn followed(source: &DescribedSettings) -> SettingValues {
     let known = FOLLOWED.iter().filter_map(|key| source.values.get_key_value(*key));
-    let mut values = SettingValues::from_iter(known.map(|(key, one)| (key.clone(), one.clone())));
+    let mut values = known.map(|(key, one)| (key.clone(), one.clone())).collect_map();
     values.insert(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned());
     values
 }

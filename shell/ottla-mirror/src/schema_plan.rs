@@ -13,6 +13,7 @@ use ottla_schema::CompatibilityLevel;
 use ottla_schema::registry::{
     Registry, RegistryRecord, SchemaGuid, SoftDeleted, StoredSchema, Subject, SubjectVersion,
 };
+use ottla_trees::CollectTree;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -146,7 +147,7 @@ impl SchemaTable {
     ) -> (Vec<WantedVersion>, Vec<Subject>) {
         let copied = &users.topics;
         let all = self.versions().map(|one| ((one.subject.clone(), one.version), one));
-        let all = BTreeMap::from_iter(all);
+        let all = all.collect_map();
         let mut wanted = BTreeMap::new();
         let mut left_out = BTreeSet::new();
         let mut unfollowed = Vec::new();
@@ -159,7 +160,7 @@ impl SchemaTable {
             wanted.insert((subject, original.version), original);
             unfollowed.push(original);
         }
-        let placed = BTreeSet::from_iter(unfollowed.iter().map(|one| (&one.subject, one.version)));
+        let placed = unfollowed.iter().map(|one| (&one.subject, one.version)).collect_set();
         for named in &users.named {
             let versions = self.versions_named(*named);
             if versions.iter().any(|one| placed.contains(&(&one.subject, one.version))) {
@@ -229,8 +230,8 @@ impl SchemaPlan {
         let present = Vec::from_iter(target.versions());
         let by_id = present.iter().map(|one| ((one.subject.context(), one.id), one));
         let by_name = present.iter().map(|one| ((&one.subject, one.version), one));
-        let by_id = BTreeMap::from_iter(by_id);
-        let by_name = BTreeMap::from_iter(by_name);
+        let by_id = by_id.collect_map();
+        let by_name = by_name.collect_map();
         let clash = |one: &WantedVersion| {
             let id = one.original.id;
             let version = one.original.version;
@@ -238,7 +239,7 @@ impl SchemaPlan {
             conflict(one, holder, by_name.get(&(&one.subject, version)).copied())
         };
         plan.conflicts = wanted.iter().filter_map(clash).collect();
-        let refused = BTreeSet::from_iter(plan.conflicts.iter().map(|one| one.subject.clone()));
+        let refused = plan.conflicts.iter().map(|one| one.subject.clone()).collect_set();
         if plan.conflicts.iter().any(|one| one.topic.is_none()) {
             return plan;
         }

@@ -366,7 +366,10 @@ impl<E: Env> MirrorSession<'_, E> {
         }
         let positions = TopicPartition::new(&self.notes.partition.topic, POSITIONS);
         let entries = self.book.entries(with_maps);
-        assert!(self.written.0 == 0 || !entries.is_empty(), "one transaction has the copies and their positions");
+        assert!(
+            self.written.0 == 0 || !entries.is_empty(),
+            "one transaction has the copies and their positions"
+        );
         let batches = pack(&entries, self.context.env.wall_ms());
         let batches = batches.into_iter().map(|batch| (positions.clone(), batch)).collect();
         self.send(batches).await.map_err(|failure| Target(failure.error))?;

@@ -1,7 +1,7 @@
 //! Finds the first unfinished record of a share group. The start offset that a cluster reports lags behind the last
 //! acknowledgement, so copying it would deliver finished records again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_client::copying::queues::QueueStates;
@@ -9,6 +9,7 @@ use ottla_client::copying::walk::{RecordWalk, offsets};
 use ottla_client::{Admin, Client, Error, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 /// The progress of a share group in the source.
 #[derive(Default)]
@@ -85,7 +86,7 @@ async fn read_states<E: Env>(
             .fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add((*unit).into()));
         TopicPartition::new(&name, hash.checked_abs().unwrap_or(0) % count as i32)
     };
-    let shards = Vec::from_iter(keys.iter().map(shard).collect::<BTreeSet<_>>());
+    let shards = Vec::from_iter(keys.iter().map(shard).collect_set());
     for (shard, end) in
         offsets(source, &shards, OffsetSpec::Latest, Isolation::ReadCommitted).await?
     {

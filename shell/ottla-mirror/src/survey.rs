@@ -1,7 +1,7 @@
 //! The survey: tasks that poll the source cluster for its topics and their end offsets. They keep running while the target cluster
 //! is unreachable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use ottla_client::copying::walk::offsets;
 use ottla_client::{Error, Isolation, OffsetSpec, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 use tokio::sync::watch;
 
 use crate::context::{MirrorContext, pause_after};
@@ -53,7 +54,7 @@ impl SourceView {
             .into_iter()
             .filter_map(|(_, name)| name);
         let missing = known.cloned().chain(named).filter(|name| cluster.topic(name).is_none());
-        let missing = Vec::from_iter(BTreeSet::from_iter(missing));
+        let missing = Vec::from_iter(missing.collect_set());
         if !missing.is_empty() {
             // The client's own metadata may change in between, and must not hide a topic.
             let asked = context.source.metadata(Some(&missing)).await?;
@@ -91,7 +92,7 @@ impl SourceView {
                 .keys()
                 .filter(|name| is_chosen(name))
                 .filter_map(fault)
-                .collect(),
+                .collect_map(),
             unmatched: unmatched.map(|(pattern, _)| pattern).collect(),
             refused: listed(cluster).filter_map(refusal).collect(),
         })

@@ -24,6 +24,7 @@ use ottla_log::data_dir::read_identity;
 use ottla_log::error::DiskError;
 use ottla_log::kafka_dir::meta_properties::MetaProperties;
 use ottla_log::kafka_dir::{MANIFEST, META_PROPERTIES, OLD_DIR_LIST};
+use ottla_trees::CollectTree;
 
 /// File with the settings of a node that has joined.
 const FILE: &str = "joined.properties";
@@ -171,7 +172,7 @@ async fn ask(
     let admin = Admin::new(client.map_err(|error| error.to_string())?);
     let cluster = admin.describe_brokers().await.map_err(|error| error.to_string())?;
     let quorum = admin.describe_quorum().await.map_err(|error| error.to_string())?;
-    let voters: BTreeSet<i32> = quorum.voters.iter().map(|voter| voter.id).collect();
+    let voters: BTreeSet<i32> = quorum.voters.iter().map(|voter| voter.id).collect_set();
     let controllers = quorum.addresses.iter().filter(|(id, _)| voters.contains(id));
     let controllers: Vec<String> = controllers.flat_map(|(_, all)| all.clone()).collect();
     if controllers.is_empty() {

@@ -5,6 +5,7 @@ use crate::source;
 /// Folder, crate and floor of every crate, as in ARCHITECTURE.md.
 const FLOORS: &[(&str, &str, u8)] = &[
     ("pure", "ottla-random", 0),
+    ("pure", "ottla-trees", 0),
     ("pure", "ottla-protocol", 1),
     ("pure", "ottla-config", 1),
     ("pure", "ottla-console", 1),

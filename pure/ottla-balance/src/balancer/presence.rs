@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_trees::CollectTree;
+
 use super::{BalancerSettings, SETTLE_INTERVALS};
 use crate::view::{BalanceView, BrokerFuture};
 
@@ -27,7 +29,8 @@ impl PresencePeriod {
 
 impl BrokerPresence {
     pub(super) fn observe(&mut self, now_ms: i64, brokers: impl Iterator<Item = (i32, i64, bool)>) {
-        let mut epochs: BTreeMap<i32, Option<i64>> = self.0.keys().map(|id| (*id, None)).collect();
+        let mut epochs: BTreeMap<i32, Option<i64>> =
+            self.0.keys().map(|id| (*id, None)).collect_map();
         epochs.extend(brokers.map(|(id, epoch, is_active)| (id, is_active.then_some(epoch))));
         for (id, epoch) in epochs {
             if self.0.get(&id).is_none_or(|period| period.epoch != epoch) {
@@ -118,7 +121,7 @@ fn brokers_of_lost_racks(view: &BalanceView) -> BTreeSet<i32> {
         }
     }
     let is_lost = |ids: &Vec<i32>| ids.len() > 1 && ids.iter().all(|id| !view.brokers[id].is_up);
-    racks.into_values().filter(is_lost).flatten().collect()
+    racks.into_values().filter(is_lost).flatten().collect_set()
 }
 
 /// Turns pairs of a cause and a broker id into one sentence for each cause, for the balancer's report.

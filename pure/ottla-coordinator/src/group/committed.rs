@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 /// One committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,7 +114,7 @@ impl ShardOffsets {
 
     /// Topics that have offsets, committed or in open transactions. The id is zero if the record has none.
     pub fn topics(&self) -> impl Iterator<Item = (Str, Uuid)> {
-        let mut topics: BTreeSet<(Str, Uuid)> = self.topics.keys().cloned().collect();
+        let mut topics: BTreeSet<(Str, Uuid)> = self.topics.keys().cloned().collect_set();
         for (name, offsets) in self.pending().flat_map(|open| open.groups.values().flatten()) {
             topics.extend(offsets.values().map(|offset| (name.clone(), offset.topic_id)));
         }

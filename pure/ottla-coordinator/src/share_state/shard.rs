@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_trees::CollectTree;
 
 use super::operation::{self, StateAnswer, StateChange, StateRequest};
 use super::progress::{RECORD_RANGES_MAX, ShareProgress};
@@ -103,7 +104,7 @@ impl ShareStateShard {
         questions: Vec<StateRequest>,
         appended: &mut Vec<CoordinatorRecord>,
     ) -> Vec<StateAnswer> {
-        let asked: BTreeSet<_> = questions.iter().map(|(key, _)| key).collect();
+        let asked = questions.iter().map(|(key, _)| key).collect_set();
         if asked.len() == questions.len() {
             let answer = |question| self.answer_one(now, image, question, appended);
             return questions.into_iter().map(answer).collect();
@@ -111,7 +112,7 @@ impl ShareStateShard {
         // Kafka's leaders may put several writes of one key into a request. Each must see those before it.
         let known =
             asked.into_iter().filter_map(|key| Some((key.clone(), self.keys.get(key)?.clone())));
-        let mut draft = Self { keys: known.collect(), ..Self::create(self.settings) };
+        let mut draft = Self { keys: known.collect_map(), ..Self::create(self.settings) };
         let answers = questions.into_iter().map(|question| {
             let before = appended.len();
             let answer = draft.answer_one(now, image, question, appended);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_config::Scope;
 use ottla_config::alter;
+use ottla_trees::CollectTree;
 
 use super::ControllerSoftState;
 use super::refusal::Refusal;
@@ -65,7 +66,7 @@ pub(super) fn validate(
                 .iter()
                 .filter(|(name, value)| current.get(*name) != Some(value))
                 .map(|(name, value)| (name.clone(), value.clone()))
-                .collect();
+                .collect_map();
             Ok(alter::check_broker(&soft.config, resource.name.is_empty(), &changed, next)?)
         }
         ResourceType::BrokerLogger => Ok(()),

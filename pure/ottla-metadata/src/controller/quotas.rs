@@ -8,6 +8,7 @@ use ottla_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, ClientQuotaRecord,
     alter_client_quotas_response, client_quota_record,
 };
+use ottla_trees::CollectTree;
 
 use super::refusal::Refusal;
 use super::{ControllerDecision, ControllerReply, RECORDS_MAX};
@@ -38,7 +39,7 @@ pub(super) fn alter(
     for entry in &request.entries {
         let parts = entry.entity.iter();
         let entity: QuotaEntity =
-            parts.map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect();
+            parts.map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect_map();
         let changes = match decided.contains_key(&entity) {
             true => Err("The request names this entity twice.".to_owned()),
             false => changes(&image.quotas, &entity, &entry.ops),

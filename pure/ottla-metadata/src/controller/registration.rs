@@ -1,14 +1,13 @@
 //! BrokerRegistration: a broker joins the cluster. It is fenced and gets a new epoch. If it has restarted,
 //! the same step removes it from its ISRs.
 
-use std::collections::BTreeSet;
-
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::RegisterBrokerRecord;
 use ottla_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use ottla_protocol::private_fields::BrokerCrashed;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::refusal::Refusal;
 use super::updates::{self, BrokerTransition, UpdateProgress};
@@ -165,7 +164,7 @@ fn check_directories(
     if dirs.iter().any(|dir| directory::is_reserved(*dir)) {
         return refuse("Reserved directory ID in request".into());
     }
-    if dirs.iter().collect::<BTreeSet<_>>().len() != dirs.len() {
+    if dirs.iter().collect_set().len() != dirs.len() {
         return refuse("Duplicate directory ID in request".into());
     }
     for other in image.brokers.iter().filter(|broker| broker.id != request.broker_id) {

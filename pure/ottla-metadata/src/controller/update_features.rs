@@ -7,6 +7,7 @@ use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::update_features_response::UpdatableFeatureResult;
 use ottla_protocol::messages::{FeatureLevelRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::refusal::Refusal;
 use super::{ControllerDecision, ControllerReply, ControllerSoftState, min_isr};
@@ -38,7 +39,7 @@ pub(super) fn update(
     version: i16,
 ) -> ControllerDecision {
     let mut levels: BTreeMap<&str, i16> =
-        image.features.finalized().map(|(name, level)| (name.as_str(), level)).collect();
+        image.features.finalized().map(|(name, level)| (name.as_str(), level)).collect_map();
     let updates = request.feature_updates.iter();
     levels.extend(updates.map(|update| (update.feature.as_str(), update.max_version_level)));
     let mut records = Vec::new();

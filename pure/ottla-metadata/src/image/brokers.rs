@@ -6,6 +6,7 @@ use ottla_protocol::messages::{
     BrokerRegistrationChangeRecord, RegisterBrokerRecord, UnregisterBrokerRecord,
 };
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::{ReplayError, directory};
 
@@ -122,7 +123,7 @@ impl Brokers {
             epoch: record.broker_epoch,
             incarnation_id: record.incarnation_id,
             endpoints: endpoints.collect(),
-            features: features.collect(),
+            features: features.collect_map(),
             rack: record.rack.as_ref().map(Str::detach),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::messages::RegisterControllerRecord;
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::{ListenerEndpoint, SupportedRange};
 
@@ -48,7 +49,7 @@ impl Controllers {
             id: record.controller_id,
             incarnation_id: record.incarnation_id,
             endpoints: endpoints.collect(),
-            features: features.collect(),
+            features: features.collect_map(),
         };
         self.by_id.insert(record.controller_id, registration);
     }

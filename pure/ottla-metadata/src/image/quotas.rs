@@ -6,6 +6,7 @@ use std::ops::Bound;
 
 use ottla_protocol::Str;
 use ottla_protocol::messages::ClientQuotaRecord;
+use ottla_trees::CollectTree;
 
 use crate::shared_map::SharedMap;
 
@@ -50,7 +51,7 @@ impl Quotas {
         let parts = record.entity.iter();
         let entity: QuotaEntity = parts
             .map(|part| (part.entity_type.detach(), part.entity_name.as_ref().map(Str::detach)))
-            .collect();
+            .collect_map();
         let name = entity.get("ip").cloned().flatten();
         let spelling = name.and_then(|name| Some((Self::address(&name)?, name)));
         let mut quotas = self.by_entity.remove(&entity).unwrap_or_default();

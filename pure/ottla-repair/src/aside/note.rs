@@ -7,6 +7,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 use ottla_protocol::records::crc32c;
+use ottla_trees::CollectTree;
 
 use super::{AsideLog, AsideReason};
 use crate::owner::LogIdentity;
@@ -67,7 +68,7 @@ impl AsideNote {
             return None;
         }
         let values: BTreeMap<&str, &str> =
-            text.lines().filter_map(|line| line.split_once('=')).collect();
+            text.lines().filter_map(|line| line.split_once('=')).collect_map();
         let value = |key: &str| values.get(key).copied();
         let number = |key: &str| value(key)?.parse::<i64>().ok();
         if number("version") != Some(1) {

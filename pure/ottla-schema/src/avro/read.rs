@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_trees::CollectTree;
+
 use super::decimal::MAX_DECIMAL_DIGITS;
 use super::logical::AvroTime;
 use super::model::{
@@ -149,7 +151,7 @@ impl<'j> TypeReader<'j> {
             "enum" => {
                 required(json, "symbols")?;
                 let symbols = texts(json, "symbols")?;
-                let positions = symbols.iter().cloned().zip(0..).collect();
+                let positions = symbols.iter().cloned().zip(0..).collect_map();
                 self.add(
                     AvroShape::Enum { symbols, positions, default: optional_text(json, "default") },
                     json,
@@ -179,7 +181,7 @@ impl<'j> TypeReader<'j> {
                 .iter()
                 .map(|field| self.field(field, namespace))
                 .collect::<Result<_, _>>()?;
-            let positions = fields.iter().map(|field| field.name.clone()).zip(0..).collect();
+            let positions = fields.iter().map(|field| field.name.clone()).zip(0..).collect_map();
             self.schema.types[at].shape =
                 AvroShape::Record { fields, positions, is_error: keyword == "error" };
         }

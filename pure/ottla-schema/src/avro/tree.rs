@@ -1,5 +1,7 @@
 //! The types of an Avro schema as a [`TypeTree`].
 
+use ottla_trees::CollectTree;
+
 use super::model::{AvroSchema, AvroShape, AvroType, DecimalDigits};
 use crate::type_tree::{RecordType, TypeTree, ValueType};
 
@@ -42,7 +44,7 @@ fn type_of(this: &AvroType) -> ValueType {
         AvroShape::Union(branches) => ValueType::Union(branches.clone()),
         AvroShape::Record { fields, .. } => {
             let fields = Vec::from_iter(fields.iter().map(|field| (field.name.clone(), field.of)));
-            ValueType::Record(RecordType { by_name: fields.iter().cloned().collect(), fields })
+            ValueType::Record(RecordType { by_name: fields.iter().cloned().collect_map(), fields })
         }
     }
 }

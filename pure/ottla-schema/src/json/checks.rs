@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use ottla_trees::CollectTree;
 use serde_json::{Map, Number, Value};
 
 use super::rules::order;
@@ -62,9 +63,9 @@ impl KeywordCheck {
                 value.clone(),
                 type_bits(value).ok_or("a type of JSON, or a list of them")?,
             ),
-            "enum" => {
-                Self::Among(value.as_array().ok_or("an array")?.iter().map(fingerprint).collect())
-            }
+            "enum" => Self::Among(
+                value.as_array().ok_or("an array")?.iter().map(fingerprint).collect_set(),
+            ),
             "minimum" => bound(Ordering::is_ge, "less than the minimum of")?,
             "maximum" => bound(Ordering::is_le, "greater than the maximum of")?,
             "exclusiveMinimum" => bound(Ordering::is_gt, "less than or equal to the minimum of")?,
@@ -117,7 +118,7 @@ impl KeywordCheck {
             (Self::Unique, Value::Array(items)) => {
                 let mut steps = 0;
                 let each = items.iter().map(fingerprint).inspect(|one| steps += 1 + one.len() / 8);
-                (each.collect::<BTreeSet<_>>().len() == items.len(), steps)
+                (each.collect_set().len() == items.len(), steps)
             }
             (Self::Required(_, needed), _) => (self.missing(value).is_none(), needed.len() / 2),
             _ => (true, 0),

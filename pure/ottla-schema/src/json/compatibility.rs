@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_trees::CollectTree;
 use serde_json::Value;
 
 use super::graph::SchemaGraph;
@@ -179,7 +180,7 @@ impl<'a> JsonInclusion<'a> {
             );
         };
         self.spend(listed.len());
-        let allowed: BTreeSet<_> = listed.iter().map(identity).collect();
+        let allowed = listed.iter().map(identity).collect_set();
         let lost: Vec<_> = values
             .iter()
             .map(|value| identity(value))

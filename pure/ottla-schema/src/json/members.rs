@@ -1,7 +1,6 @@
 //! The part of JSON Schema's compatibility check that compares the keywords for the properties of objects and the items of arrays.
 
-use std::collections::BTreeSet;
-
+use ottla_trees::CollectTree;
 use serde_json::Value;
 
 use super::compatibility::JsonInclusion;
@@ -23,7 +22,7 @@ impl<'a> JsonInclusion<'a> {
             .flat_map(|part| part.named("properties"))
             .map(|(name, _)| name);
         let mut verdict = true;
-        for name in names.collect::<BTreeSet<_>>() {
+        for name in names.collect_set() {
             verdict &= self.spend(written.parts.len())
                 && self.below(name, |this| this.property(name, node, written));
         }
@@ -119,7 +118,7 @@ impl<'a> JsonInclusion<'a> {
             .flat_map(|part| part.named("patternProperties"))
             .map(|(pattern, _)| Some(pattern));
         let mut verdict = true;
-        for pattern in patterns.chain([None]).collect::<BTreeSet<_>>() {
+        for pattern in patterns.chain([None]).collect_set() {
             let key = pattern.map(|pattern| SubschemaKey::Name(pattern.to_owned()));
             let governing = |part: &Subschema| {
                 key.as_ref().and_then(|key| part.at("patternProperties", key)).or(rest(part))
@@ -143,7 +142,7 @@ impl<'a> JsonInclusion<'a> {
     }
 
     fn required(&mut self, node: &Subschema, written: &WrittenValues<'a>) -> bool {
-        let present: BTreeSet<_> = written.checks("required").flat_map(names).collect();
+        let present = written.checks("required").flat_map(names).collect_set();
         let mut verdict = self.spend(present.len());
         for name in node
             .checks
@@ -178,7 +177,7 @@ impl<'a> JsonInclusion<'a> {
                 .checks("dependentRequired")
                 .filter_map(|all| all.get(name))
                 .chain(written.checks("required"));
-            let present: BTreeSet<_> = lists.flat_map(names).collect();
+            let present = lists.flat_map(names).collect_set();
             if !self.spend(1 + present.len()) {
                 return false;
             }

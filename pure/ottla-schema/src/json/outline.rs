@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_trees::CollectTree;
 use serde_json::Value;
 
 use super::keywords::{Subschema, SubschemaKey};
@@ -32,7 +33,7 @@ impl JsonSchema {
         nodes.first()?;
         let named = nodes.iter().flat_map(|node| listed(node, "type")).filter_map(Value::as_str);
         let of_values = nodes.iter().flat_map(|node| listed(node, "enum")).map(type_of);
-        let mut types: BTreeSet<&str> = named.chain(of_values).collect();
+        let mut types: BTreeSet<&str> = named.chain(of_values).collect_set();
         let is_nullable = types.remove("null");
         let kind = match Vec::from_iter(types)[..] {
             ["string"] => FieldKind::Text,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_trees::CollectTree;
 use serde_json::Value;
 
 use super::checks::{KeywordCheck, count_of};
@@ -95,7 +96,7 @@ impl CompiledSubschema {
             *patterns.entry(text).or_insert(next)
         };
         let object = ObjectRules {
-            named: node.named("properties").map(|(name, at)| (name.to_owned(), at)).collect(),
+            named: node.named("properties").map(|(name, at)| (name.to_owned(), at)).collect_map(),
             by_pattern: node
                 .named("patternProperties")
                 .map(|(text, at)| (numbered(text), at))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_trees::CollectTree;
 use serde_json::{Number, Value};
 
 use super::graph::SchemaGraph;
@@ -55,7 +56,7 @@ impl<'a> WrittenValues<'a> {
         }
         let node = &self.graph.nodes[at];
         if let Some(Value::Array(listed)) = node.checks.get("enum") {
-            let allowed: BTreeSet<_> = listed.iter().map(identity).collect();
+            let allowed = listed.iter().map(identity).collect_set();
             self.values
                 .get_or_insert_with(|| listed.iter().collect())
                 .retain(|value| allowed.contains(&identity(value)));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 
+use ottla_trees::CollectTree;
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 use super::compile::ProtobufSchema;
@@ -121,11 +122,11 @@ impl MessageComparison {
     fn oneofs(&mut self, read: &MessageDescriptor, written: &MessageDescriptor) {
         for ours in read.oneofs() {
             let sources = ours.fields().filter_map(|field| written.get_field(field.number()));
-            let origins: BTreeSet<_> = sources
+            let origins = sources
                 .map(|field| {
                     real_oneof(&field).map_or(field.name().to_owned(), |of| of.name().to_owned())
                 })
-                .collect();
+                .collect_set();
             if origins.len() > 1 {
                 let origins = origins.into_iter().collect::<Vec<_>>().join(" and ");
                 let problem = format_args!(
@@ -138,7 +139,7 @@ impl MessageComparison {
                 );
             }
         }
-        let kept: BTreeSet<_> = read.oneofs().map(|oneof| oneof.name().to_owned()).collect();
+        let kept = read.oneofs().map(|oneof| oneof.name().to_owned()).collect_set();
         for theirs in written.oneofs().filter(|oneof| !oneof.is_synthetic()) {
             let (known, unknown): (Vec<_>, Vec<_>) =
                 theirs.fields().partition(|field| read.get_field(field.number()).is_some());

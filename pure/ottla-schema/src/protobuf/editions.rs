@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_trees::CollectTree;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
@@ -142,7 +143,7 @@ fn lower_message(
 ) {
     let name = format!("{scope}.{}", message.name()).trim_start_matches('.').to_owned();
     let entries = message.nested_type.iter().filter(|nested| is_map_entry(nested));
-    let entries: BTreeSet<String> = entries.map(|entry| entry.name().to_owned()).collect();
+    let entries: BTreeSet<String> = entries.map(|entry| entry.name().to_owned()).collect_set();
     let is_entry = is_map_entry(message);
     for field in &mut message.field {
         let is_of_map = is_entry || entries.contains(last_name(field.type_name()));
@@ -188,7 +189,7 @@ pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
 /// does.
 fn has_similar_names(message: &DescriptorProto) -> bool {
     let names = message.field.iter().map(|field| field.name().replace('_', "").to_lowercase());
-    names.collect::<BTreeSet<_>>().len() < message.field.len()
+    names.collect_set().len() < message.field.len()
         || message.nested_type.iter().any(has_similar_names)
 }
 
@@ -198,7 +199,7 @@ fn part_json_names(message: &mut DescriptorProto) {
     let usual = |field: &FieldDescriptorProto| camel_case(field.name(), false);
     let mut seen = BTreeSet::new();
     let names = message.field.iter().filter(|field| field.json_name.is_none()).map(usual);
-    let twice: BTreeSet<_> = names.filter(|name| !seen.insert(name.clone())).collect();
+    let twice = names.filter(|name| !seen.insert(name.clone())).collect_set();
     for field in message.field.iter_mut().filter(|field| twice.contains(&usual(field))) {
         field.json_name = field.json_name.take().or(field.name.clone());
     }

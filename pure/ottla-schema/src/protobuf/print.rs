@@ -1,7 +1,8 @@
 //! Prints a parsed file as `.proto` text without comments, in the layout that Confluent's registry answers with.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use ottla_trees::CollectTree;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -30,9 +31,8 @@ pub(super) fn print_file(file: &FileDescriptorProto, sort_imports: bool) -> Stri
     if !file.package().is_empty() {
         text += &format!("package {};\n", file.package());
     }
-    let public: BTreeSet<_> = file.public_dependency.iter().collect();
-    let for_options: BTreeSet<_> =
-        file.weak_dependency.iter().filter(|_| file.syntax() == "2024").collect();
+    let public = file.public_dependency.iter().collect_set();
+    let for_options = file.weak_dependency.iter().filter(|_| file.syntax() == "2024").collect_set();
     // protoc wants the imports of options after the others.
     let kind = |index| match index {
         _ if for_options.contains(&index) => (2, "option "),
@@ -84,7 +84,7 @@ impl<'a> ProtoScope<'a> {
     fn new(syntax: ProtoSyntax, messages: &'a [DescriptorProto]) -> Self {
         Self {
             syntax,
-            unprinted: messages.iter().map(|message| (message.name(), message)).collect(),
+            unprinted: messages.iter().map(|message| (message.name(), message)).collect_map(),
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use ottla_trees::CollectTree;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::uninterpreted_option::NamePart;
 use prost_reflect::prost_types::{FileDescriptorProto, UninterpretedOption};
@@ -69,7 +70,8 @@ pub(super) fn text_of_descriptor(
         file.syntax = Some(edition.unwrap_or(0).saturating_add(1023).to_string());
     }
     // In the package `io.confluent`, the name `confluent.field_meta` would mean `io.confluent.field_meta`.
-    let inner: BTreeSet<String> = file.package().split('.').skip(1).map(str::to_owned).collect();
+    let inner: BTreeSet<String> =
+        file.package().split('.').skip(1).map(str::to_owned).collect_set();
     each_option_list(&mut file, &mut |options| {
         for part in
             options.iter_mut().flat_map(|option| &mut option.name).filter(|part| part.is_extension)

@@ -1,7 +1,6 @@
 //! Rewrites a file into one spelling. The order of messages stays, because a record names its message by position.
 
-use std::collections::BTreeMap;
-
+use ottla_trees::CollectTree;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -73,9 +72,9 @@ fn drop_json_names(message: &mut DescriptorProto) {
 /// Turns spelled-out map entries into `map<K, V>`.
 pub(super) fn shorten_maps(message: &mut DescriptorProto) {
     let lists = message.field.iter().filter(|field| field.label() == Label::Repeated);
-    let lists: BTreeMap<_, _> = lists
+    let lists = lists
         .map(|field| (camel_case(field.name(), true) + "Entry", last_name(field.type_name())))
-        .collect();
+        .collect_map();
     for entry in &mut message.nested_type {
         let is_listed = entry.field.len() == 2 && lists.get(entry.name()) == Some(&entry.name());
         let Some(options) = entry.options.as_mut().filter(|_| is_listed) else { continue };

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use md5::{Digest, Md5};
+use ottla_trees::CollectTree;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::error::{RegistryCode, RegistryError};
@@ -84,7 +85,7 @@ impl ContractRules {
             (&mut self.domain_rules, later.domain_rules),
             (&mut self.encoding_rules, later.encoding_rules),
         ] {
-            let replaced: BTreeSet<&String> = later.iter().map(|rule| &rule.name).collect();
+            let replaced: BTreeSet<&String> = later.iter().map(|rule| &rule.name).collect_set();
             rules.retain(|rule| !replaced.contains(&rule.name));
             rules.extend(later);
         }

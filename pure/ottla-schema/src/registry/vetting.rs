@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_trees::CollectTree;
+
 use super::error::RegistryError;
 use super::parsing::invalid;
 use super::queries::SubjectVersion;
@@ -22,8 +24,7 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let flaws = new.flaws();
         let old = latest.filter(|_| !flaws.is_empty()).and_then(|latest| self.parsed(latest).ok());
-        let old: BTreeSet<_> =
-            old.iter().flat_map(|old| old.flaws()).map(|one| one.to_string()).collect();
+        let old = old.iter().flat_map(|old| old.flaws()).map(|one| one.to_string()).collect_set();
         let first = flaws.iter().find(|flaw| !old.contains(&flaw.to_string()));
         first.map_or(Ok(()), |flaw| Err(invalid(flaw)))
     }
@@ -45,7 +46,7 @@ pub(super) fn reserved_faults(
 
 fn reserved_names(schema: &StoredSchema) -> BTreeSet<&str> {
     let listed = schema.property(RESERVED_PROPERTY).unwrap_or_default().split(',');
-    listed.map(str::trim).filter(|name| !name.is_empty()).collect()
+    listed.map(str::trim).filter(|name| !name.is_empty()).collect_set()
 }
 
 /// Advice for a text that was read as Avro because the request names no type.

@@ -19,6 +19,7 @@ use ottla_client::{Admin, Client, Error, TopicPartition};
 use ottla_env::Env;
 use ottla_metadata::image::ResourceType;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::RestoredTopic;
 use super::mark::MARK_PREFIX;
@@ -120,7 +121,7 @@ impl StoredGroups {
                 )
             });
             admin
-                .set_committed_offsets(group, &offsets.collect())
+                .set_committed_offsets(group, &offsets.collect_map())
                 .await
                 .map_err(|error| refusal(group, error))?;
         }
@@ -129,7 +130,7 @@ impl StoredGroups {
                 .iter()
                 .map(|(partition, (start, _))| (place(partition), translate(partition, *start)));
             admin
-                .set_share_group_offsets(group, &starts.collect())
+                .set_share_group_offsets(group, &starts.collect_map())
                 .await
                 .map_err(|error| refusal(group, error))?;
             for (partition, (start, progress)) in states {
@@ -164,7 +165,7 @@ impl StoredGroups {
     }
 
     pub(super) fn names(&self) -> BTreeSet<&Str> {
-        self.consumers.keys().chain(self.queues.keys()).collect()
+        self.consumers.keys().chain(self.queues.keys()).collect_set()
     }
 }
 

@@ -9,6 +9,7 @@ use ottla_client::offsets::Committed;
 use ottla_client::{Admin, Result, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 /// The decisions of the restore that has created the topic.
 pub(super) struct RestoreNotes {
@@ -27,7 +28,10 @@ impl RestoreNotes {
         Ok(admin.group_offsets(group).await?.into_values().find_map(|committed| {
             let mut words = committed.metadata.split_whitespace();
             let producer_id = words.next()?.parse().ok()?;
-            Some(RestoreNotes { producer_id, same_defaults: words.map(str::to_owned).collect() })
+            Some(RestoreNotes {
+                producer_id,
+                same_defaults: words.map(str::to_owned).collect_set(),
+            })
         }))
     }
 

@@ -10,6 +10,7 @@ use ottla_client::copying::walk::{RecordWalk, offset};
 use ottla_client::{Client, Isolation, OffsetSpec, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::records::Record;
+use ottla_trees::CollectTree;
 
 use super::RestoredTopic;
 use crate::committed_reader::replay;
@@ -36,7 +37,11 @@ impl UsedSchemas {
             Ok(())
         };
         losses.extend(replay(access, point.topic(SCHEMAS_TOPIC), apply).await?);
-        Ok(UsedSchemas { known: definitions.ids().collect(), definitions, used: BTreeSet::new() })
+        Ok(UsedSchemas {
+            known: definitions.ids().collect_set(),
+            definitions,
+            used: BTreeSet::new(),
+        })
     }
 
     pub(super) fn note(&mut self, record: &Record) {

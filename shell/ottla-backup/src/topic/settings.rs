@@ -19,6 +19,7 @@ use ottla_client::{Admin, Client, NewTopic};
 use ottla_env::Env;
 use ottla_metadata::image::ResourceType;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::{RestoreTopic, RestoredTopic};
 use crate::error::{BackupError, BackupResult};
@@ -62,7 +63,7 @@ impl CopyPlan {
             key if is_tier_read_only && key.starts_with("local.retention.") => true,
             key => wanted.without_tier && is_tier_key(key),
         };
-        let left_out = BTreeSet::from_iter(own.iter().filter(is_left_out).cloned());
+        let left_out = own.iter().filter(is_left_out).cloned().collect_set();
         let mut settings = values.clone();
         settings.retain(|key, _| own.contains(key) && !left_out.contains(key));
         let mut differences = Vec::new();
@@ -135,8 +136,7 @@ impl CopyPlan {
         );
         admin.alter_configs(&Resource::Topic(self.name.clone()), &changes, false).await?;
         let keys = self.original.settings.values.keys().filter(|key| !self.left_out.contains(*key));
-        let keys =
-            BTreeSet::from_iter(keys.map(String::as_str).filter(|key| !paused.contains(key)));
+        let keys = keys.map(String::as_str).filter(|key| !paused.contains(key)).collect_set();
         let mut looks = 0;
         let (copy, faults) = loop {
             let topic = admin.describe_topic(&self.name).await?;

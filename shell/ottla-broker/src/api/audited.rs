@@ -2,7 +2,6 @@
 //! and users and tokens without their secrets.
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use ottla_env::Env;
@@ -13,6 +12,7 @@ use ottla_protocol::acl::{
 };
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, ErrorCode, Request, Str};
+use ottla_trees::CollectTree;
 
 use super::context::RequestContext;
 use crate::node::Node;
@@ -118,7 +118,7 @@ macro_rules! settings {
             let names = joined(one.configs.iter().map(|config| &config.name));
             ((one.resource_type, &one.resource_name), names)
         });
-        let mut keys: BTreeMap<_, _> = keys.collect();
+        let mut keys = keys.collect_map();
         $response.responses.iter().map(move |one| {
             let keys = keys.remove(&(one.resource_type, &one.resource_name)).unwrap_or_default();
             change(config_resource(one.resource_type), &one.resource_name, keys, one.error_code)
@@ -192,7 +192,7 @@ fn security(any: &dyn Any) -> Option<ChangesOf> {
         })
     });
     audit!(any as AlterUserScramCredentialsRequest, |request, response| {
-        let deleted: BTreeMap<_, _> = request.deletions.iter().map(|one| (&one.name, "delete")).collect();
+        let deleted = request.deletions.iter().map(|one| (&one.name, "delete")).collect_map();
         response.results.iter().map(move |one| change("USER", &one.user, deleted.get(&one.user).unwrap_or(&"set"), one.error_code))
     });
     audit!(any as AlterClientQuotasRequest, unless validate_only, |_, response| response.entries.iter().map(|one| {

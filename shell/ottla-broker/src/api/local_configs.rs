@@ -14,6 +14,7 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ResponseHeader,
 };
 use ottla_protocol::{ApiKey, Decoder, Encoder, ErrorCode, Message, Str};
+use ottla_trees::CollectTree;
 
 use super::access::{RequestAccess, message};
 use super::answer::{self, ControllerAnswer, RequestError};
@@ -86,7 +87,7 @@ fn take_own<E: Env>(
         .map(|asked| &asked.resource_name)
         .filter(|name| !seen.insert(*name))
         .cloned()
-        .collect();
+        .collect_set();
     let mut answers = Vec::new();
     request.resources.retain(|asked| {
         let outcome = match ResourceType::from_code(asked.resource_type) {

@@ -2,7 +2,7 @@
 //! AlterConfigs or IncrementalAlterConfigs is forwarded. The controller cannot do that, because it cannot open this broker's files.
 //! The other resources of the request are forwarded unchanged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use ottla_protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, ResponseHeader,
 };
 use ottla_protocol::{ApiKey, Decoder, ErrorCode, Message, encode_to_bytes};
+use ottla_trees::CollectTree;
 
 use super::access::RequestAccess;
 use super::answer::{self, ControllerAnswer, RequestError};
@@ -131,7 +132,7 @@ impl SettingsTrial {
         let all = found.broker.iter().chain(&found.default);
         let stored = all.filter(|(key, value)| found.layers.is_concealed(key, value));
         let concealed = stored.map(|(key, _)| key).chain(&self.provided);
-        let concealed = BTreeSet::from_iter(concealed.filter(|key| !is_password(key)).cloned());
+        let concealed = concealed.filter(|key| !is_password(key)).cloned().collect_set();
         self.check(env, keyring, config, [found.broker, found.default]).map_err(|fault| {
             if concealed.is_empty() {
                 return fault;
@@ -165,7 +166,7 @@ impl SettingsTrial {
             .iter()
             .filter(|name| !(is_password(name) && self.provided.contains(name)))
             .filter_map(|name| Some((name.clone(), settings.get(name)?.clone())));
-        alter::check_broker(config, self.of_all, &changed.collect(), settings)
+        alter::check_broker(config, self.of_all, &changed.collect_map(), settings)
             .map_err(|refusal| refusal.message().to_owned())?;
         let Ok(next) = config.with_dynamic(own, all) else { return Ok(()) };
         if let Some(error) = users::check(&next).err().and_then(|mut errors| errors.pop()) {

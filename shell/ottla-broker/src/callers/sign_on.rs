@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ottla_env::Env;
 use ottla_sasl::LoginRefusal;
+use ottla_trees::CollectTree;
 
 use super::{CallerGateway, HttpCaller};
 use crate::security::audit::AuditEvent;
@@ -24,7 +25,7 @@ impl<E: Env> CallerGateway<E> {
         authorizer
             .flat_map(|authorizer| authorizer.named_groups(&image))
             .map(str::to_owned)
-            .collect()
+            .collect_set()
     }
 
     pub fn report_sign_on(&self, caller: &HttpCaller) {

@@ -13,6 +13,7 @@ use ottla_config::BalanceMode;
 use ottla_env::{Env, Task};
 use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use ottla_protocol::messages::DescribeLogDirsRequest;
+use ottla_trees::CollectTree;
 
 use super::NodeHandles;
 use super::controller::ControllerDriver;
@@ -142,7 +143,7 @@ impl<E: Env> BalancerDriver<E> {
         let now_ms = self.now_ms();
         let planning = self.env.run_blocking(move || {
             let view = view::of(&planned, &config, &loads, &slow);
-            let notes = loads.into_iter().map(|(id, load)| (id, load.notes)).collect();
+            let notes = loads.into_iter().map(|(id, load)| (id, load.notes)).collect_map();
             let round = lent.round(now_ms, pace, view, notes);
             (lent, round)
         });

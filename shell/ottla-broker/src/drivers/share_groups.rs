@@ -16,6 +16,7 @@ use ottla_coordinator::{
 use ottla_env::{Env, WarningPause};
 use ottla_metadata::controller::Refusal;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_trees::CollectTree;
 use tokio::sync::oneshot;
 
 use crate::drivers::coordinator::LiveShard;
@@ -189,7 +190,8 @@ impl<E: Env> ShareGroupDriver<E> {
         let has_failed = |answers: &StateAnswers, id: &Uuid| {
             answers.range((*id, i32::MIN)..=(*id, i32::MAX)).any(|(_, answer)| answer.is_err())
         };
-        let deleted = job.delete.keys().filter(|id| !has_failed(&answers, id)).copied().collect();
+        let deleted =
+            job.delete.keys().filter(|id| !has_failed(&answers, id)).copied().collect_set();
 
         let state_epoch = job.state_epoch;
         let mut questions = Vec::new();
@@ -208,8 +210,9 @@ impl<E: Env> ShareGroupDriver<E> {
         }
         answers.extend(self.link.ask(questions).await);
         let initialized = job.initialize.iter().filter(|(id, _)| !has_failed(&answers, id));
-        let initialized =
-            initialized.map(|(id, starts)| (*id, starts.keys().copied().collect())).collect();
+        let initialized = initialized
+            .map(|(id, starts)| (*id, starts.keys().copied().collect_set()))
+            .collect_map();
 
         let failures = || {
             answers.iter().filter_map(|(place, answer)| Some((place, answer.as_ref().err()?.code)))

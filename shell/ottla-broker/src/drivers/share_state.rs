@@ -18,6 +18,7 @@ use ottla_metadata::image::MetadataImage;
 use ottla_protocol::messages::ReadShareGroupStateSummaryRequest;
 use ottla_protocol::records::Compression;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_trees::CollectTree;
 
 use crate::drivers::coordinator::{CoordinatedTopic, CoordinatorDriver, LiveShard};
 use crate::log::{LogConfig, TransactionRule};
@@ -101,7 +102,7 @@ impl CoordinatedTopic for ShareStates {
         _earlier: &MetadataImage,
     ) {
         let mut topics: BTreeSet<Uuid> =
-            live.read(|shard| shard.keys().map(|key| key.topic_id).collect()).await;
+            live.read(|shard| shard.keys().map(|key| key.topic_id).collect_set()).await;
         let image = driver.metadata.image();
         topics.retain(|id| image.topics.by_id(*id).is_none());
         // An image from before this node became the shard's leader may lack topics that the previous coordinator knew. Such topics

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_config::BrokerConfig;
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
@@ -40,7 +41,7 @@ impl GateLimits {
             total: at_least_0(config.listener.max_connections),
             per_ip: at_least_0(config.listener.max_connections_per_ip),
             per_ip_overrides: config.listener.max_connections_per_ip_overrides.limits.clone(),
-            per_listener: per_listener.collect(),
+            per_listener: per_listener.collect_map(),
             exempts_nodes: false,
         }
     }

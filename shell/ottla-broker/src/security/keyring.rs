@@ -12,6 +12,7 @@ use ottla_env::{Env, MonoTime};
 use ottla_sasl::oauth::{OAUTHBEARER, WebToken};
 use ottla_sasl::scram::{ScramKeys, ScramMechanism};
 use ottla_tls::{ServerTls, TlsSettings};
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -104,7 +105,7 @@ impl Keyring {
             ],
             needs_peer: [config.has_peers() && config.is_broker(), config.has_peers()],
             keys: Mutex::new(Arc::new(keys)),
-            issuers: issuers.collect(),
+            issuers: issuers.collect_map(),
             own_claims: Default::default(),
             token_keys: TokenKeys::default(),
             refreshing: tokio::sync::Mutex::new(()),

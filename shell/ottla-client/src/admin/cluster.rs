@@ -11,6 +11,7 @@ use ottla_protocol::messages::{
     UnregisterBrokerRequest,
 };
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::Admin;
 use crate::client::Target;
@@ -110,7 +111,7 @@ impl Quorum {
             observers: partition.observers.into_iter().map(replica).collect(),
             addresses: nodes
                 .map(|node| (node.node_id, node.listeners.iter().map(address).collect()))
-                .collect(),
+                .collect_map(),
         })
     }
 }

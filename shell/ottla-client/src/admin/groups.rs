@@ -15,6 +15,7 @@ use ottla_protocol::messages::{
     DescribeGroupsRequest, ListGroupsRequest, OffsetDeleteRequest,
 };
 use ottla_protocol::{Decoder, ErrorCode, Message, Str};
+use ottla_trees::CollectTree;
 
 use super::Admin;
 use super::overlap::overlapped;
@@ -187,7 +188,7 @@ impl<E: Env> Admin<E> {
             let offset = Committed { offset: *offset, leader_epoch: -1, metadata: Str::default() };
             (partition.clone(), offset)
         });
-        self.set_committed_offsets(group, &committed.collect()).await
+        self.set_committed_offsets(group, &committed.collect_map()).await
     }
 
     /// Like [`Admin::set_group_offsets`], with the metadata of each offset.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_env::Env;
+use ottla_trees::CollectTree;
 
 use super::overlap::overlapped;
 use super::{Admin, GroupDescription};
@@ -191,7 +192,7 @@ impl<E: Env> Admin<E> {
             all.push(partitions_of(group, committed?));
         }
         // Read the end offsets last. Otherwise a busy group would seem to have committed beyond them.
-        let partitions = all.iter().flatten().map(|row| row.partition.clone()).collect();
+        let partitions = all.iter().flatten().map(|row| row.partition.clone()).collect_set();
         let ends = self.known_ends(partitions).await?;
         for row in all.iter_mut().flatten() {
             row.end = ends.get(&row.partition).copied();
@@ -238,7 +239,7 @@ fn partitions_of(
     group: &GroupDescription,
     mut committed: BTreeMap<TopicPartition, Committed>,
 ) -> Vec<PartitionLag> {
-    let mut members: BTreeMap<_, _> = committed.keys().map(|one| (one.clone(), None)).collect();
+    let mut members = committed.keys().map(|one| (one.clone(), None)).collect_map();
     for (at, member) in group.members.iter().enumerate() {
         members.extend(member.assignment.iter().map(|one| (one.clone(), Some(at))));
     }

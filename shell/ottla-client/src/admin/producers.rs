@@ -10,6 +10,7 @@ use ottla_protocol::messages::write_txn_markers_request::{
 };
 use ottla_protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 use ottla_protocol::{ErrorCode, Request, Str};
+use ottla_trees::CollectTree;
 
 use super::Admin;
 use crate::client::{Lane, Target};
@@ -113,7 +114,7 @@ impl<E: Env> Admin<E> {
         suspects: &[HangingTransaction],
     ) -> Result<BTreeSet<(i64, TopicPartition)>> {
         let producers: BTreeSet<i64> =
-            suspects.iter().map(|one| one.producer.producer_id).collect();
+            suspects.iter().map(|one| one.producer.producer_id).collect_set();
         let mut known = BTreeSet::new();
         for listed in self.list_transactions().await? {
             if !producers.contains(&listed.producer_id) {

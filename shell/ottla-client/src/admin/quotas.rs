@@ -6,6 +6,7 @@ use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use ottla_trees::CollectTree;
 
 use super::Admin;
 use crate::client::Target;
@@ -40,8 +41,8 @@ impl<E: Env> Admin<E> {
                 .entity
                 .into_iter()
                 .map(|part| (part.entity_type, part.entity_name))
-                .collect(),
-            limits: entry.values.into_iter().map(|limit| (limit.key, limit.value)).collect(),
+                .collect_map(),
+            limits: entry.values.into_iter().map(|limit| (limit.key, limit.value)).collect_map(),
         });
         let mut quotas: Vec<_> = quotas.collect();
         quotas.sort_by(|a, b| a.holder.cmp(&b.holder));

@@ -11,6 +11,7 @@ use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::Admin;
 use crate::client::Target;
@@ -67,7 +68,7 @@ impl<E: Env> Admin<E> {
         let version = self.client.version::<AlterPartitionReassignmentsRequest>(Target::Controller);
         let may_change = version.await? < FIXED_NUMBER_VERSION;
         let moves = moves.iter().map(|(partition, to)| (partition.clone(), Some(to.clone())));
-        self.reassign(&moves.collect(), may_change).await
+        self.reassign(&moves.collect_map(), may_change).await
     }
 
     async fn reassign(

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_env::Env;
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use super::{Admin, ShareGroupOffset};
 use crate::error::{Error, Result};
@@ -56,7 +57,7 @@ impl<E: Env> Admin<E> {
     ) -> Result<BTreeMap<TopicPartition, OffsetMove>> {
         let committed = self.group_offsets(group).await?;
         let before = committed.into_iter().map(|(one, committed)| (one, committed.offset));
-        self.moves(goals, &before.collect(), Isolation::ReadUncommitted).await
+        self.moves(goals, &before.collect_map(), Isolation::ReadUncommitted).await
     }
 
     /// The same for a share group, from the result of [`Admin::share_group_offsets`].
@@ -70,7 +71,7 @@ impl<E: Env> Admin<E> {
         goals: &OffsetGoals,
     ) -> Result<BTreeMap<TopicPartition, OffsetMove>> {
         let before = offsets.iter().filter_map(|(one, offset)| Some((one.clone(), offset.start?)));
-        self.moves(goals, &before.collect(), Isolation::ReadUncommitted).await
+        self.moves(goals, &before.collect_map(), Isolation::ReadUncommitted).await
     }
 
     /// Resolves positions to offsets, for a reader without committed offsets.
@@ -83,7 +84,7 @@ impl<E: Env> Admin<E> {
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
         let moves = self.moves(goals, &BTreeMap::new(), isolation).await?;
-        Ok(moves.into_iter().map(|(partition, one)| (partition, one.after)).collect())
+        Ok(moves.into_iter().map(|(partition, one)| (partition, one.after)).collect_map())
     }
 
     async fn moves(

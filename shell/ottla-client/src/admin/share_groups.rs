@@ -17,6 +17,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::private_fields::{FromBeginning, GivenUp};
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::{Admin, ConfigChange, GroupListing, Resource};
 use crate::client::CoordinatorKind;
@@ -298,7 +299,7 @@ impl<E: Env> Admin<E> {
         let topics = answered.await?.0.responses.into_iter();
         Ok(topics
             .map(|one| (one.topic_name, check(one.error_code, doing, &one.error_message)))
-            .collect())
+            .collect_map())
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::{Admin, ConfigChange, Resource};
 use crate::client::Target;
@@ -29,7 +30,7 @@ impl ThrottledMoves {
     /// All replicas of these topics, on all brokers. This suits moves that are not planned yet.
     pub fn of_topics(topics: impl IntoIterator<Item = Str>) -> ThrottledMoves {
         let all = || BTreeSet::from(["*".to_owned()]);
-        let topics = topics.into_iter().map(|topic| (topic, [all(), all()])).collect();
+        let topics = topics.into_iter().map(|topic| (topic, [all(), all()])).collect_map();
         ThrottledMoves { topics, brokers: BTreeSet::from([None]) }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_env::Env;
 use ottla_protocol::Str;
 use ottla_protocol::messages::ListOffsetsRequest;
+use ottla_trees::CollectTree;
 
 use super::Admin;
 use super::round::FailedBrokers;
@@ -86,7 +87,7 @@ impl ClusterTraffic {
             let per_second =
                 before.map_or(0.0, |one| 1e3 / (report.clock_ms - one.clock_ms) as f64);
             let before = before.iter().flat_map(|one| &one.topics);
-            let before: BTreeMap<_, _> = before.map(|one| (&one.topic, one)).collect();
+            let before = before.map(|one| (&one.topic, one)).collect_map();
             for topic in &report.topics {
                 let zero = TopicCounts::default();
                 let before = before.get(&topic.topic).copied().unwrap_or(&zero);
@@ -109,7 +110,7 @@ impl TopicRates {
         self.bytes_out += rate(now.bytes_out, before.bytes_out);
         let key = |writer: &WriterCounts| (writer.user.clone(), writer.client_id.clone());
         let known = before.writers.iter().map(|one| (key(one), (one.records, one.bytes)));
-        let known: BTreeMap<_, _> = known.collect();
+        let known = known.collect_map();
         for writer in &now.writers {
             let (records, bytes) = known.get(&key(writer)).copied().unwrap_or_default();
             *self.writers.entry(key(writer)).or_default() += WriteRate {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use super::{GroupOverview, GroupSurvey, PartitionLag};
 
@@ -59,7 +60,7 @@ impl GroupTrends {
             course.add_topics(group);
             Some((name, course))
         });
-        self.courses = courses.collect();
+        self.courses = courses.collect_map();
     }
 
     /// The trend of a group. `None` if its lag is unknown.

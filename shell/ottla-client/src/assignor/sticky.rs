@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use super::{Assignment, Member, in_order, wanted_topics};
 use crate::topic_partition::TopicPartition;
@@ -47,7 +48,7 @@ fn owners(members: &[Member], counts: &BTreeMap<Str, i32>) -> BTreeMap<TopicPart
         }
     }
     let rightful = claims.into_iter();
-    rightful.filter_map(|(p, (_, owner))| Some((p.clone(), owner?.clone()))).collect()
+    rightful.filter_map(|(p, (_, owner))| Some((p.clone(), owner?.clone()))).collect_map()
 }
 
 struct StickyPlan<'a> {
@@ -65,7 +66,7 @@ impl<'a> StickyPlan<'a> {
             topics: wanted_topics(members, counts),
             counts,
             holder: BTreeMap::new(),
-            load: members.iter().map(|member| (member.id.clone(), 0)).collect(),
+            load: members.iter().map(|member| (member.id.clone(), 0)).collect_map(),
         }
     }
 

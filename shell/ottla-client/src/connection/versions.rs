@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ottla_env::Env;
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Request, Str, decode_exact};
+use ottla_trees::CollectTree;
 
 use super::Connection;
 use crate::error::{Error, Result};
@@ -91,7 +92,7 @@ pub(super) async fn ask<E: Env>(connection: &Connection<E>) -> Result<ServedVers
             .max()
             .unwrap_or(0),
         topics_by_id: connection.versions.topics_by_id,
-        served: served.map(|api| (api.api_key, (api.min_version, api.max_version))).collect(),
+        served: served.map(|api| (api.api_key, (api.min_version, api.max_version))).collect_map(),
     })
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 use tokio::sync::Notify;
 
 use super::ConsumerOptions;
@@ -182,7 +183,7 @@ impl<E: Env> CoordinatedMembership<E> {
     fn names(&self, target: &PartitionsById) -> BTreeMap<Uuid, Str> {
         let cluster = self.client.cluster();
         let topics = cluster.topics.values().filter(|topic| target.contains_key(&topic.id));
-        topics.map(|topic| (topic.id, topic.name.clone())).collect()
+        topics.map(|topic| (topic.id, topic.name.clone())).collect_map()
     }
 
     /// Reports that the consumer reads exactly the partitions of this assignment.

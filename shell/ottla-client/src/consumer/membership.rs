@@ -15,6 +15,7 @@ use ottla_protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 use tokio::sync::Notify;
 
 use super::ConsumerOptions;
@@ -167,7 +168,7 @@ impl<E: Env> Membership<E> {
             let topic = cluster.topic(name)?;
             Some((name.clone(), i32::try_from(topic.partitions.len()).ok()?))
         });
-        self.counts = counts.collect();
+        self.counts = counts.collect_map();
         let response = self.send_join(options, coordinator).await?;
         self.committer.member_id = response.member_id.clone();
         self.check(response.error_code, "join")?;
@@ -271,7 +272,7 @@ impl<E: Env> Membership<E> {
             let topic = cluster.topic(name)?;
             Some((name.clone(), i32::try_from(topic.partitions.len()).ok()?))
         });
-        let assignment = assignor.assign(&subscribed, &counts.collect());
+        let assignment = assignor.assign(&subscribed, &counts.collect_map());
         let assignments = assignment.into_iter().map(|(member_id, partitions)| {
             let assignment = protocol::encode_assignment(&partitions);
             SyncGroupRequestAssignment {
@@ -305,7 +306,7 @@ impl<E: Env> Membership<E> {
         self.check(response.error_code, "get an assignment in")?;
         let assigned = protocol::decode_assignment(response.assignment);
         let undecodable = |error| Error::Invalid(format!("cannot read the assignment: {error}"));
-        Ok(assigned.map_err(undecodable)?.into_iter().collect())
+        Ok(assigned.map_err(undecodable)?.collect_set())
     }
 
     /// Leaves the group, so that the other members need not wait for the session to expire. A static member does not

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use ottla_env::Env;
 use ottla_protocol::records::Record;
+use ottla_trees::CollectTree;
 
 use super::description::TopicDescription;
 use super::schemas::NamedSchema;
@@ -264,7 +265,7 @@ fn words(value: &str) -> BTreeSet<String> {
         Ok(number) if text.contains('.') => number.to_string(),
         _ => text.to_ascii_lowercase(),
     };
-    value.split(',').map(|text| word(text.trim())).collect()
+    value.split(',').map(|text| word(text.trim())).collect_set()
 }
 
 /// The hash of a key's last record. A deleted key counts as equal to a key that never existed.

@@ -7,6 +7,7 @@ use ottla_env::Env;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::description::SettingValues;
 use crate::admin::{Admin, NewTopic};
@@ -91,7 +92,7 @@ async fn create_together<E: Env>(
         let configs = answer.into_iter().flat_map(|answer| answer.configs.iter().flatten());
         let known =
             configs.filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
-        Ok(known.collect())
+        Ok(known.collect_map())
     };
     Ok(topics.iter().map(result).collect())
 }

@@ -9,6 +9,7 @@ use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 use crate::admin::Admin;
 use crate::client::{Client, Target};
@@ -87,7 +88,7 @@ impl LeavingReplicas {
         let admin = Admin::new(client.clone());
         let listed = client.env().timeout(LISTING_MAX, admin.list_reassignments()).await;
         let moves = listed.ok().and_then(Result::ok).unwrap_or_default();
-        LeavingReplicas(moves.into_iter().map(|(at, one)| (at, one.removing)).collect())
+        LeavingReplicas(moves.into_iter().map(|(at, one)| (at, one.removing)).collect_map())
     }
 
     /// The replicas that each partition is meant to have.
@@ -144,7 +145,7 @@ pub async fn describe<E: Env>(
         let request = DescribeConfigsRequest { resources, ..Default::default() };
         loop {
             let results = client.retry(Target::Any, &request, |_| Ok(())).await?.results;
-            let by_name = BTreeMap::from_iter(results.iter().map(|one| (&one.resource_name, one)));
+            let by_name = results.iter().map(|one| (&one.resource_name, one)).collect_map();
             let found =
                 Vec::from_iter(names.iter().map(|one| read(one, by_name.get(one).copied())));
             // This broker may not know a new topic yet.

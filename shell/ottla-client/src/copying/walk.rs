@@ -11,6 +11,7 @@ use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::records::Record;
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_trees::CollectTree;
 
 use crate::admin::Admin;
 use crate::client::{Client, Lane, Target};
@@ -208,7 +209,10 @@ pub async fn offsets<E: Env>(
     let wanted: Vec<_> = partitions.iter().map(|one| (one.clone(), spec)).collect();
     let found = Admin::new(client.clone()).list_offsets(&wanted, isolation).await?;
     // The topic names in a response would keep its whole buffer alive, so use the caller's names.
-    Ok(partitions.iter().filter_map(|one| Some((one.clone(), found.get(one)?.offset))).collect())
+    Ok(partitions
+        .iter()
+        .filter_map(|one| Some((one.clone(), found.get(one)?.offset)))
+        .collect_map())
 }
 
 pub async fn offset<E: Env>(

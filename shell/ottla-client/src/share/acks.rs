@@ -11,6 +11,7 @@ use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 use ottla_protocol::private_fields::FailureReason;
+use ottla_trees::CollectTree;
 
 use super::record::{AckOutcome, LockedRecord, ShareAck, SharePartitionId};
 use crate::error::{Error, Result};
@@ -167,9 +168,13 @@ impl AckQueue {
 pub(super) fn results_of(
     answer: &ShareAcknowledgeResponse,
 ) -> impl Fn(SharePartitionId) -> Result<()> {
-    let answers = BTreeMap::from_iter(answer.responses.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|one| ((topic.topic_id, one.partition_index), one))
-    }));
+    let answers = answer
+        .responses
+        .iter()
+        .flat_map(|topic| {
+            topic.partitions.iter().map(|one| ((topic.topic_id, one.partition_index), one))
+        })
+        .collect_map();
     move |partition| {
         let (code, message) = answers
             .get(&partition)

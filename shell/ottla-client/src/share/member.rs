@@ -9,6 +9,7 @@ use ottla_env::{Env, MonoTime, Task};
 use ottla_protocol::messages::ShareGroupHeartbeatRequest;
 use ottla_protocol::private_fields::FromBeginning;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -202,7 +203,7 @@ impl<E: Env> BeatingMember<E> {
             let topics = assignment.topic_partitions.iter();
             let partitions =
                 topics.flat_map(|one| one.partitions.iter().map(|index| (one.topic_id, *index)));
-            standing.assigned = Arc::new(partitions.collect());
+            standing.assigned = Arc::new(partitions.collect_set());
             self.changed.notify_one();
         }
         Ok(Duration::from_millis(u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0).max(1)))

@@ -7,6 +7,7 @@ use ottla_env::{Env, MonoTime};
 use ottla_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use ottla_protocol::{Request, Uuid};
+use ottla_trees::CollectTree;
 
 use super::answers::ShareAnswer;
 use super::session::{LeaderSession, NamedPartitions};
@@ -94,7 +95,7 @@ impl<E: Env> ShareConsumer<E> {
                 wait = Duration::ZERO;
             }
             let mut later = by_leader.split_off(&self.last_asked.saturating_add(1));
-            by_leader = later.pop_first().or_else(|| by_leader.pop_first()).into_iter().collect();
+            by_leader = later.pop_first().or_else(|| by_leader.pop_first()).collect_map();
         }
         for (broker, partitions) in by_leader {
             self.send_fetch(broker, partitions, limit, wait.min(deadline - now));
@@ -109,7 +110,7 @@ impl<E: Env> ShareConsumer<E> {
         let cluster = self.client.cluster();
         let (names, assigned) = self.membership.assignment();
         let topics: BTreeMap<Uuid, _> =
-            names.iter().filter_map(|name| Some((cluster.topic(name)?.id, name))).collect();
+            names.iter().filter_map(|name| Some((cluster.topic(name)?.id, name))).collect_map();
         let mut by_leader: BTreeMap<i32, NamedPartitions> = BTreeMap::new();
         for (id, index) in assigned.iter() {
             match topics.get(id).and_then(|name| Some((*name, cluster.leader(name, *index)?.0))) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 
 use super::env::SimEnv;
@@ -67,7 +68,7 @@ impl SimStore {
     /// All objects. This does not count as a call, and cannot fail.
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         let state = self.state.lock();
-        state.objects.iter().map(|(name, (bytes, _))| (name.clone(), bytes.clone())).collect()
+        state.objects.iter().map(|(name, (bytes, _))| (name.clone(), bytes.clone())).collect_map()
     }
 
     fn call<T: Send + 'static>(

@@ -12,6 +12,7 @@ use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_protocol::Str;
 use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use ottla_trees::CollectTree;
 
 use crate::change::{ActionForm, ChangeDone, ConsoleChange};
 use crate::frame;
@@ -66,7 +67,7 @@ pub(super) async fn set(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
     let holder: QuotaHolder = parts
         .iter()
         .map(|part| (Str::from(*part), form.required(part).ok().map(Str::copy_from)))
-        .collect();
+        .collect_map();
     let limit =
         form.number::<f64>("limit")?.ok_or_else(|| HttpError::new(422, "fill in the limit"))?;
     // The form gives byte rates in megabytes per second.
@@ -87,7 +88,7 @@ pub(super) async fn delete(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<
     let parts =
         parts.map_err(|_| HttpError::new(422, "the form does not name the holder of the quota"))?;
     let holder: QuotaHolder =
-        parts.into_iter().map(|(part, name)| (part.into(), name.map(Str::from))).collect();
+        parts.into_iter().map(|(part, name)| (part.into(), name.map(Str::from))).collect_map();
     let admin = Admin::new(call.client()?);
     let key = Str::copy_from(form.required("key")?);
     let name = text(&holder);

@@ -13,6 +13,7 @@ use ottla_env::os::OsEnv;
 use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use super::ROWS_MAX;
 use crate::change::{ActionForm, ChangeDone, ConsoleChange};
@@ -36,7 +37,7 @@ pub(super) async fn reset(
         .options("--topic", named);
     let work = async move {
         let offsets = moves.iter().map(|(partition, one)| (partition.clone(), one.after));
-        admin.set_group_offsets(&group, &offsets.collect()).await?;
+        admin.set_group_offsets(&group, &offsets.collect_map()).await?;
         watches.groups.invalidate();
         Ok(ChangeDone::new(format!("Reset the offsets of {}.", counted(moves.len(), "partition"))))
     };

@@ -1,6 +1,5 @@
 //! The records of a share group by their state. Only the leaders of its partitions know them.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,6 +12,7 @@ use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
 use ottla_protocol::messages::DescribeGroupsRequest;
 use ottla_queue::QueueCounts;
+use ottla_trees::CollectTree;
 
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
@@ -24,8 +24,8 @@ pub(super) async fn totals(
     group: &GroupOverview,
 ) -> HttpResult<ShareGroupTotals> {
     let image = call.node()?.gateway.image();
-    let topics: BTreeSet<_> =
-        group.topics().filter_map(|(name, _)| Some(image.topics.get(name)?.id)).collect();
+    let topics =
+        group.topics().filter_map(|(name, _)| Some(image.topics.get(name)?.id)).collect_set();
     let request = DescribeGroupsRequest {
         groups: vec![group.listing.group.clone()],
         unknown_tagged_fields: vec![QueueCounts::field(&[])],

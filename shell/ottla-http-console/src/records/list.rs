@@ -13,6 +13,7 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_protocol::acl::AclOperation::Read;
 use ottla_protocol::acl::AclResourceType::Topic;
 use ottla_table::filter::FilterFailures;
+use ottla_trees::CollectTree;
 use serde::Serialize;
 
 use super::query::{self, RecordQuery};
@@ -63,7 +64,7 @@ pub(super) async fn page(call: Arc<HttpCall>) -> HttpResult<TopicRecordsPage> {
         records,
         notice,
         places,
-        query: frame::query_pairs(&call).into_iter().collect(),
+        query: frame::query_pairs(&call).collect_map(),
         may_read,
         may_download: call.node()?.gateway.config().ottla.console_downloads,
     })
@@ -123,7 +124,7 @@ pub(super) async fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<Http
             let is_done = gather(&query, &mut scan, &mut records, (count, REPORT_EVERY)).await?;
             count -= records.lines.len();
             // A partition whose leader does not respond keeps its old position, so that a later request can try it again.
-            let position = resumed.clone().into_iter().chain(scan.position()).collect();
+            let position = resumed.clone().into_iter().chain(scan.position()).collect_map();
             let step = ListStep {
                 next: query::write_position(&position),
                 passed: total - scan.left(),

@@ -1,7 +1,7 @@
 //! The live stream of new records. Each step scans backwards from the current end offsets to those of the previous step, and stops
 //! when a screen is full. So a busy topic costs no more than a quiet one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
 use ottla_protocol::acl::AclOperation::Read;
 use ottla_protocol::acl::AclResourceType::Topic;
+use ottla_trees::CollectTree;
 
 use super::list::{self, ListStep, REPORT_EVERY};
 use super::query::{self, RecordQuery};
@@ -95,7 +96,7 @@ impl LiveTail {
         let new = |(index, &(start, end)): (&i32, &(i64, i64))| {
             (*index, self.ends.get(index).map_or(start, |last| (*last).clamp(start, end))..end)
         };
-        let ranges: BTreeMap<_, _> = bounds.iter().map(new).collect();
+        let ranges = bounds.iter().map(new).collect_map();
         let mut scan = RecordScan::new(
             self.query.call.node()?,
             leaders,
@@ -109,7 +110,7 @@ impl LiveTail {
         let mut records = RecordLines::default();
         while !list::gather(&self.query, &mut scan, &mut records, (KEPT_MAX, REPORT_EVERY)).await? {
         }
-        let next = self.ends.clone().into_iter().chain(scan.position()).collect();
+        let next = self.ends.clone().into_iter().chain(scan.position()).collect_map();
         // A partition that has failed is read again from its previous end offset in the next step, unless this step sends some of
         // its records to the browser.
         let is_passed = |index: &i32| {

@@ -15,6 +15,7 @@ use ottla_http::started::StartedNode;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_table::filter::FilterFailures;
+use ottla_trees::CollectTree;
 
 use super::search::RecordSearch;
 use super::stored::{KnownSchemas, StoredRecord};
@@ -157,7 +158,7 @@ impl RecordScan {
             (led, self.leaders.fetch_with_outcomes(order).await)
         };
         let mut answers = Vec::new();
-        let mut silent = wanted.iter().copied().collect::<BTreeSet<_>>();
+        let mut silent = wanted.iter().copied().collect_set();
         for (led, fetched) in join_all(by_leader.into_iter().map(fetch)).await {
             let Some(fetched) = fetched? else { continue };
             silent.retain(|index| !led.contains(index));
@@ -254,7 +255,7 @@ impl RecordScan {
         self.partitions
             .iter()
             .map(|(index, one)| (*index, edge(one.rest(self.is_backward))))
-            .collect()
+            .collect_map()
     }
 
     /// The number of offsets that remain to be scanned, in the partitions that can be read.
@@ -298,5 +299,5 @@ impl RecordScan {
 }
 
 fn unread(ranges: &BTreeMap<i32, Range<i64>>) -> BTreeMap<i32, PartitionScan> {
-    ranges.iter().map(|(index, range)| (*index, PartitionScan::new(range.clone()))).collect()
+    ranges.iter().map(|(index, range)| (*index, PartitionScan::new(range.clone()))).collect_map()
 }

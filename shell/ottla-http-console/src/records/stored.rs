@@ -20,6 +20,7 @@ use ottla_protocol::records::RecordRef;
 use ottla_schema::limits::MAX_CACHED_SCHEMA_BYTES;
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat, TypedJson, framing};
 use ottla_table::{PartView, RecordView};
+use ottla_trees::CollectTree;
 
 /// Binary data often looks as if it began with a schema id, and each unknown id costs a request. After this many unknown ids, only
 /// ids that are small enough to be real are looked up.
@@ -213,7 +214,7 @@ impl KnownSchemas {
         let names = [RecordPart::Key, RecordPart::Value]
             .into_iter()
             .filter_map(|part| Some(record.framed(part)?.name));
-        self.look_up(node, names.collect()).await;
+        self.look_up(node, names.collect_set()).await;
     }
 
     /// A subject and a version with the schema of a key or a value, if that schema has been found.

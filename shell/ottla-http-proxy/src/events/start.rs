@@ -8,6 +8,7 @@ use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::payload::PayloadFormat;
 use ottla_http_records::topics::FoundTopic;
+use ottla_trees::CollectTree;
 
 use super::packed_offsets;
 use super::position::{StreamOffsets, StreamPosition};
@@ -163,5 +164,5 @@ async fn list(
     isolation: Isolation,
 ) -> HttpResult<StreamOffsets> {
     let found = offsets(&call.client()?, partitions, spec, isolation).await?;
-    Ok(found.into_iter().map(|(one, offset)| (one.partition, offset)).collect())
+    Ok(found.into_iter().map(|(one, offset)| (one.partition, offset)).collect_map())
 }

@@ -15,6 +15,7 @@ use ottla_http::work::WorkOwner;
 use ottla_http_records::leadership::TopicLeaders;
 use ottla_http_records::topics::{self, FoundTopic};
 use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, watch};
 
@@ -207,7 +208,7 @@ impl TailReader {
         consumer.assign(all(self.topic.partitions));
         ends.iter().try_for_each(|(partition, end)| consumer.seek(partition, end.offset))?;
         tail.0.write().floors =
-            Some(ends.iter().map(|(one, end)| (one.partition, end.offset)).collect());
+            Some(ends.iter().map(|(one, end)| (one.partition, end.offset)).collect_map());
         self.wake.send_modify(|_| {});
         let mut used_at = node.env.now();
         let mut woken_at = node.env.now();

@@ -14,6 +14,7 @@ use ottla_http::call::HttpCall;
 use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::work::WorkOwner;
 use ottla_http_records::reading;
+use ottla_trees::CollectTree;
 
 use super::position::{StreamOffsets, StreamPosition};
 use super::tail;
@@ -34,9 +35,11 @@ pub(super) async fn find(
         }
         None => Default::default(),
     };
-    let mut common = StreamOffsets::from_iter(
-        position.offsets.iter().filter_map(|(at, offset)| Some((*at, *offset.min(ends.get(at)?)))),
-    );
+    let mut common = position
+        .offsets
+        .iter()
+        .filter_map(|(at, offset)| Some((*at, *offset.min(ends.get(at)?))))
+        .collect_map();
     let is_passed = |common: &StreamOffsets, partition: i32, offset: i64| {
         starts
             .get(&partition)
@@ -46,7 +49,7 @@ pub(super) async fn find(
     // The search by time also finds markers and aborted records, so only a read proves a newer record.
     let suspects = later.iter().filter(|(one, from)| is_passed(&common, one.partition, **from));
     let suspects =
-        suspects.map(|(one, from)| (one.clone(), *from..common[&one.partition])).collect();
+        suspects.map(|(one, from)| (one.clone(), *from..common[&one.partition])).collect_map();
     common.extend(first_where(call, suspects, |record| record.timestamp > newest_ms).await?);
     // The new records may have older timestamps. Then nothing tells where they begin.
     if let Some(last) = position.last

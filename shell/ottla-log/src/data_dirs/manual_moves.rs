@@ -15,6 +15,7 @@ use ottla_env::Env;
 use ottla_protocol::records::BatchHeader;
 use ottla_repair::duplicates::{ManualMove, ManualMoveVerdict};
 use ottla_repair::outcomes::ended_since;
+use ottla_trees::CollectTree;
 
 use super::DataDirs;
 use super::duplicates::describe_log;
@@ -52,7 +53,7 @@ pub(super) fn finish_manual_moves<E: Env>(
         |log: &PartitionLog<E>| traces[log.dir_index().as_usize()].imported.contains(&log.number());
     for to in dirs.iter().filter(|dir| !dir.manifest().pending_imports.is_empty()) {
         let pending_imports: BTreeSet<u64> =
-            to.manifest().pending_imports.iter().copied().collect();
+            to.manifest().pending_imports.iter().copied().collect_set();
         let mut waiting = Vec::new();
         for new in to.partitions().iter().filter(|log| pending_imports.contains(&log.number())) {
             let id = new.id();

@@ -10,6 +10,7 @@ use std::ops::Range;
 use ottla_env::{Disk, FileKind};
 use ottla_protocol::{Str, Uuid};
 use ottla_repair::import::keep_start;
+use ottla_trees::CollectTree;
 
 use super::folder::DiskFolder;
 use super::kafka_log::{FlushedPart, KafkaLog};
@@ -355,7 +356,7 @@ impl KafkaOffsets {
         let local_log_starts =
             self.local_log_starts.get(name).map(|start| (name.to_owned(), *start));
         Ok(Some(KafkaOffsets {
-            local_log_starts: local_log_starts.into_iter().collect(),
+            local_log_starts: local_log_starts.collect_map(),
             ..KafkaOffsets::guess(root, name)?
         }))
     }
@@ -377,7 +378,10 @@ impl KafkaOffsets {
     pub(super) fn read<D: Disk>(root: &DiskFolder<'_, D>) -> Result<KafkaOffsets, OpenError> {
         let read = |name: &str| -> Result<BTreeMap<String, i64>, OpenError> {
             let offsets = log_start_offsets::read(root, name)?;
-            Ok(offsets.iter().map(|one| (log_start_offsets::folder_of(one), one.offset)).collect())
+            Ok(offsets
+                .iter()
+                .map(|one| (log_start_offsets::folder_of(one), one.offset))
+                .collect_map())
         };
         Ok(KafkaOffsets {
             is_clean: root.has(CLEAN_SHUTDOWN)?,

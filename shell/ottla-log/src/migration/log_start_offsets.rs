@@ -1,10 +1,10 @@
 //! Carries the log start offset along when an operator has moved a partition folder between directories in Kafka's format. Kafka
 //! keeps that offset in a file of the old directory. Without it, the adopted log would serve deleted records again.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use ottla_env::Disk;
+use ottla_trees::CollectTree;
 
 use super::folder::{DiskFolder, lock};
 use super::refusal;
@@ -42,7 +42,7 @@ pub(crate) fn carry_log_start_offsets<D: Disk>(
         }
         let mut starts = read(&to, LOG_START_CHECKPOINT)?;
         let own = read(&to, RECOVERY_POINT_CHECKPOINT)?;
-        let own: BTreeSet<_> = own.iter().chain(&starts).map(folder_of).collect();
+        let own = own.iter().chain(&starts).map(folder_of).collect_set();
         let count = starts.len();
         for start in lost.iter().filter(|start| !own.contains(&folder_of(start))) {
             if to.has(&folder_of(start))? {

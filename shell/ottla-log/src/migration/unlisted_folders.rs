@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use ottla_env::Disk;
+use ottla_trees::CollectTree;
 
 use super::adopt::folders;
 use super::folder::DiskFolder;
@@ -103,7 +104,9 @@ fn unlisted_folders<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<S
     }
     let checkpoint = checkpoint::read(disk, root.path())?;
     let listed = match &checkpoint {
-        Some(checkpoint) => checkpoint.partitions.iter().map(|log| log.id.to_string()).collect(),
+        Some(checkpoint) => {
+            checkpoint.partitions.iter().map(|log| log.id.to_string()).collect_set()
+        }
         None => listed_by_kafka(root)?,
     };
     let mut found = Vec::new();
@@ -123,5 +126,5 @@ fn unlisted_folders<D: Disk>(disk: &D, root: &DiskFolder<'_, D>) -> Result<Vec<S
 fn listed_by_kafka<D: Disk>(root: &DiskFolder<'_, D>) -> Result<BTreeSet<String>, OpenError> {
     let ends = read(root, RECOVERY_POINT_CHECKPOINT)?;
     let starts = read(root, LOG_START_CHECKPOINT)?;
-    Ok(ends.iter().chain(&starts).map(folder_of).collect())
+    Ok(ends.iter().chain(&starts).map(folder_of).collect_set())
 }

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use ottla_env::Disk;
 use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 
 use super::folder::{DiskFolder, lock};
 use crate::fault::OpenError;
@@ -69,7 +70,7 @@ fn needs_kafkas_files<D: Disk>(disk: &D, roots: &[&Path]) -> Result<bool, OpenEr
             continue;
         }
         let Some(exported) = unused_export(disk, path)? else { return Ok(true) };
-        let names: BTreeSet<String> = root.names()?.into_iter().collect();
+        let names: BTreeSet<String> = root.names()?.collect_set();
         let listed = exported.partitions.iter().map(|record| record.id.to_string());
         for gone in listed.filter(|name| !names.contains(name)) {
             for other in roots {

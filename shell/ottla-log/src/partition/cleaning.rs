@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_env::{Disk, Env};
 use ottla_plant::{Plant, planted};
+use ottla_trees::CollectTree;
 
 use super::flush::FlushError;
 use super::state::{DroppedFiles, Replacement, ReplacementStage};
@@ -238,7 +239,7 @@ impl<E: Env> PartitionLog<E> {
             let last_offset = producer.batches.back().map(|batch| batch.last_offset);
             (id, LastBatch { last_offset, epoch: producer.epoch })
         });
-        last.collect()
+        last.collect_map()
     }
 
     /// Queues a cleaned segment, whose files are synced, for the next checkpoint. Returns false if the round was cancelled.

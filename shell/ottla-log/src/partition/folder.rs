@@ -14,6 +14,7 @@ use ottla_env::{Disk, Env, File, OpenOptions};
 use ottla_protocol::records::BATCH_HEADER_SIZE;
 use ottla_repair::folders::FolderCase;
 use ottla_repair::listing::FolderListing;
+use ottla_trees::CollectTree;
 
 use super::PartitionLog;
 use crate::disk::unsynced::Unsynced;
@@ -73,7 +74,7 @@ impl<E: Env> PartitionLog<E> {
             }
             let waiting = state.file_work.removed.iter().chain(state.file_work.expired.iter());
             let listed = state.segments.list.iter().map(|segment| segment.base_offset);
-            listed.chain(waiting.copied()).collect()
+            listed.chain(waiting.copied()).collect_set()
         };
         // Keep files in the missing offset ranges. An operator may have put one back while the node runs, and the next start
         // imports it.

@@ -17,6 +17,7 @@ use ottla_env::Env;
 use ottla_protocol::records::batches;
 use ottla_repair::changes::DirectAppends;
 use ottla_repair::findings::Findings;
+use ottla_trees::CollectTree;
 
 use crate::epochs::EpochEntry;
 use crate::error::DiskError;
@@ -118,7 +119,10 @@ impl DirectAppendReplay {
                 },
             )
         };
-        DirectAppendReplay { partitions: stored.into_iter().map(begin).collect(), holes_passed: 0 }
+        DirectAppendReplay {
+            partitions: stored.into_iter().map(begin).collect_map(),
+            holes_passed: 0,
+        }
     }
 
     /// Whether a partition has records in its segments that are not loaded into the log yet.

@@ -14,6 +14,7 @@ use ottla_plant::{Plant, planted};
 use ottla_repair::folders::FolderSurvey;
 use ottla_repair::import::ImportedFolder;
 use ottla_repair::plan::{NumberedLog, StartPlan, StartRepair, SurveyedLogs};
+use ottla_trees::CollectTree;
 
 use super::replay::replay;
 use super::{StartTraces, flushed, lost_writes};
@@ -131,7 +132,7 @@ impl<'a, E: Env> Executor<'a, E> {
     }
 
     fn survey_logs(&self, logs: impl IntoIterator<Item = Arc<PartitionLog<E>>>) -> SurveyedLogs {
-        logs.into_iter().map(|log| (log.number(), RecoveringLog(log).surveyed())).collect()
+        logs.into_iter().map(|log| (log.number(), RecoveringLog(log).surveyed())).collect_map()
     }
 
     fn apply_all(&mut self, repairs: Vec<StartRepair>) -> Result<(), OpenError> {
@@ -293,7 +294,7 @@ impl<'a, E: Env> Executor<'a, E> {
         let root = self.volume.path();
         let aside_logs = &self.volume.aside_logs;
         let mut entries = disk.read_dir(root).map_err(DiskError::at("list", root))?;
-        let known: BTreeSet<_> = aside_logs.logs().into_iter().map(|log| log.path).collect();
+        let known = aside_logs.logs().into_iter().map(|log| log.path).collect_set();
         entries.retain(|entry| !known.contains(&root.join(&entry.name)));
         aside_logs.fill(aside::list(disk, root, &entries)?.into_iter().map(|note| note.log));
         Ok(())

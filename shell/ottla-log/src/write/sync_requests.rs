@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use ottla_env::MonoTime;
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -73,7 +74,7 @@ impl SyncRequests {
     pub(crate) fn take_due(&self, now: MonoTime) -> BTreeSet<u64> {
         let timers = &mut self.waiting.lock().timers;
         let later = timers.split_off(&(now, u64::MAX));
-        std::mem::replace(timers, later).into_iter().map(|(_, number)| number).collect()
+        std::mem::replace(timers, later).into_iter().map(|(_, number)| number).collect_set()
     }
 
     /// Ends the loops that serve the requests.

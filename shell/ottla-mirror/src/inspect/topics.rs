@@ -5,6 +5,7 @@ use ottla_client::admin::AclOperation;
 use ottla_client::cluster::Topic;
 use ottla_client::copying::creation::find;
 use ottla_env::Env;
+use ottla_trees::CollectTree;
 
 use super::{MirrorInspection, counted};
 use crate::audit::{describe_pairs, logs, missing_copies, partitions};
@@ -120,7 +121,7 @@ impl<E: Env> MirrorInspection<'_, E> {
                 None => chosen.push(topic),
             }
         }
-        self.copied = chosen.iter().map(|one| one.name.clone()).collect();
+        self.copied = chosen.iter().map(|one| one.name.clone()).collect_set();
         Ok(chosen)
     }
 

@@ -16,8 +16,8 @@ use ottla_raft::message::{
     BeginQuorumEpoch, EndQuorumEpoch, FetchAnswer, FetchSnapshot, MetadataBatch, QuorumFetch,
     QuorumRequest, QuorumResponse, ResponseStatus, SnapshotAnswer, Vote, VoteAnswer,
 };
-use ottla_raft::replica::Endpoints;
 use ottla_raft::{Endpoint, NodeId, OffsetAndEpoch, ReplicaKey, voter_sources};
+use ottla_trees::CollectTree;
 
 use super::RaftDriver;
 use super::serve::TOPIC;
@@ -341,7 +341,7 @@ impl<E: Env> PeerExchange<'_, E> {
             error: ErrorCode::from_code_or_unknown(error_code),
             epoch,
             leader,
-            endpoints: Endpoints::from_iter(endpoints),
+            endpoints: endpoints.collect_map(),
         }
     }
 }

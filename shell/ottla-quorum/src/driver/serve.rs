@@ -10,6 +10,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_raft::message::{BeginQuorumEpoch, EndQuorumEpoch, QuorumRequest, ResponseStatus, Vote};
 use ottla_raft::{Endpoint, NodeId, OffsetAndEpoch, ReplicaKey};
+use ottla_trees::CollectTree;
 
 use super::RaftDriver;
 use super::core::RaftReply;
@@ -98,7 +99,7 @@ impl<E: Env> RaftDriver<E> {
         let begin = BeginQuorumEpoch {
             leader: NodeId(requested.leader_id),
             epoch: requested.leader_epoch,
-            endpoints: endpoints.map(|at| endpoint(&at.name, &at.host, at.port)).collect(),
+            endpoints: endpoints.map(|at| endpoint(&at.name, &at.host, at.port)).collect_map(),
             voter: voter(request.voter_id, requested.voter_directory_id),
         };
         let Some(RaftReply::Plain(answer)) = self.ask(QuorumRequest::BeginQuorumEpoch(begin)).await
@@ -134,7 +135,7 @@ impl<E: Env> RaftDriver<E> {
         let end = EndQuorumEpoch {
             leader: NodeId(requested.leader_id),
             epoch: requested.leader_epoch,
-            endpoints: endpoints.map(|at| endpoint(&at.name, &at.host, at.port)).collect(),
+            endpoints: endpoints.map(|at| endpoint(&at.name, &at.host, at.port)).collect_map(),
             successors: if requested.preferred_candidates.is_empty() {
                 ids.collect()
             } else {

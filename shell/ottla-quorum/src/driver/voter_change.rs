@@ -18,6 +18,7 @@ use ottla_raft::message::{
 };
 use ottla_raft::replica::Endpoints;
 use ottla_raft::{Endpoint, NodeId, RaftEvent, ReplicaKey, Voter};
+use ottla_trees::CollectTree;
 
 use super::RaftDriver;
 use super::core::RaftReply;
@@ -31,7 +32,7 @@ impl<E: Env> RaftDriver<E> {
     pub async fn add_voter(&self, request: &AddRaftVoterRequest) -> AddRaftVoterResponse {
         let listeners = request.listeners.iter();
         let endpoints: Endpoints =
-            listeners.map(|at| endpoint(&at.name, &at.host, at.port)).collect();
+            listeners.map(|at| endpoint(&at.name, &at.host, at.port)).collect_map();
         let key = ReplicaKey::new(NodeId(request.voter_id), request.voter_directory_id);
         let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let added = async {
@@ -71,7 +72,7 @@ impl<E: Env> RaftDriver<E> {
         let listeners = request.listeners.iter();
         let voter = Voter {
             key: ReplicaKey::new(NodeId(request.voter_id), request.voter_directory_id),
-            endpoints: listeners.map(|at| endpoint(&at.name, &at.host, at.port)).collect(),
+            endpoints: listeners.map(|at| endpoint(&at.name, &at.host, at.port)).collect_map(),
             kraft_versions: (versions.min_supported_version, versions.max_supported_version),
         };
         let update = UpdateVoter { epoch: request.current_leader_epoch, voter };

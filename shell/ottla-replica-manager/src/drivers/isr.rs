@@ -15,6 +15,7 @@ use ottla_protocol::private_fields::{LeadershipOffer, SlowBroker};
 use ottla_protocol::{ErrorCode, RawTaggedField, Uuid};
 use ottla_replica::IsrMember;
 use ottla_replica::leader::{AlterOutcome, Altered, Proposal};
+use ottla_trees::CollectTree;
 
 use crate::host::HostCluster;
 use crate::identity::SharedConfig;
@@ -187,7 +188,7 @@ impl<E: Env> IsrDriver<E> {
         let answers = response.iter().flat_map(|response| &response.topics).flat_map(|topic| {
             topic.partitions.iter().map(|one| ((topic.topic_id, one.partition_index), one))
         });
-        let answers: BTreeMap<PartitionKey, _> = answers.collect();
+        let answers: BTreeMap<PartitionKey, _> = answers.collect_map();
         for (key, proposal) in proposals {
             let Some(partition) = self.partition(*key) else { continue };
             let outcome = answers
@@ -221,7 +222,7 @@ impl<E: Env> IsrDriver<E> {
             let partition = self.partition(*key)?;
             Some((*key, partition.with_leader(|leader| IsrBefore::of(leader, now_ms))?))
         });
-        isr_before.collect()
+        isr_before.collect_map()
     }
 
     fn partition(&self, (topic_id, index): (Uuid, i32)) -> Option<Arc<HostedPartition<E>>> {

@@ -20,6 +20,7 @@ use ottla_tier::{
     ClaimCheck, IssuedClaims, TierClaim, TierTrust, have_claimed, next_generation,
     other_live_generation,
 };
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 
 use super::{NodeTier, TierFault};
@@ -81,7 +82,7 @@ impl<E: Env> TierOwnership<E> {
             process: identity.incarnation_id,
             host,
             began: env.now(),
-            inherited_topics: image.topics.iter().map(|topic| topic.id).collect(),
+            inherited_topics: image.topics.iter().map(|topic| topic.id).collect_set(),
             created_topics: Mutex::default(),
             records: tokio::sync::Mutex::default(),
             renewals_begun: AtomicU64::new(0),

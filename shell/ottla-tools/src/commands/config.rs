@@ -9,6 +9,7 @@ use ottla_config::UpdateMode;
 use ottla_config::keys::find_broker;
 use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 use serde_json::json;
 
 use super::topic::{setting, warn_of_idle_settings};
@@ -213,7 +214,7 @@ async fn change(
         output::print(&format!("{key} {could}{}\n", if value.is_some() { "set" } else { "unset" }));
     }
     if *resource == Resource::Broker(None) {
-        let keys: BTreeSet<&str> = wanted.iter().map(|(key, _)| key.as_str()).collect();
+        let keys: BTreeSet<&str> = wanted.iter().map(|(key, _)| key.as_str()).collect_set();
         // The change has already been made. If a broker does not respond now, the user only misses a warning, so ignore the error.
         for (broker, ConfigEntry { name, source, .. }) in
             effective_settings(admin, resource).await.unwrap_or_default()

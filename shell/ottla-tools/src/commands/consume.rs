@@ -15,6 +15,7 @@ use ottla_client::{
 use ottla_env::Env;
 use ottla_env::os::{OsEnv, ShutdownSignals, Signal, output_closed, shutdown_signal};
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use super::decoding::{DecodedPart, JsonStyleFlag, RecordDecoder};
 use super::position::{self, Position};
@@ -333,7 +334,7 @@ fn has_all_assigned(consumer: &Consumer<OsEnv>, group: &GroupDescription) -> boo
     let (member_id, _) = consumer.membership();
     let own = group.members.iter().find(|member| member.member_id == member_id);
     own.is_some_and(|own| {
-        own.assignment.iter().collect::<BTreeSet<_>>() == consumer.assignment().collect()
+        own.assignment.iter().collect_set() == consumer.assignment().collect_set()
     })
 }
 

@@ -8,6 +8,7 @@ use ottla_client::{Admin, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 use serde_json::{Value, json};
 
 use super::position::Position;
@@ -353,7 +354,7 @@ async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
     let moves = admin.plan_reset(&group, &goals).await?;
     if !flags.dry_run {
         let offsets = moves.iter().map(|(partition, one)| (partition.clone(), one.after));
-        admin.set_group_offsets(&group, &offsets.collect()).await?;
+        admin.set_group_offsets(&group, &offsets.collect_map()).await?;
     }
     let mut table = table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
     let mut objects = Vec::new();

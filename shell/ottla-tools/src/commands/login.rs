@@ -8,6 +8,7 @@ use ottla_client::{ClientSecurity, TokenLogin};
 use ottla_config::{SecurityProtocol, parse};
 use ottla_env::{Disk as _, os};
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
+use ottla_trees::CollectTree;
 
 use super::Failure;
 use super::profiles::{ProfileFile, has_tokens};
@@ -44,8 +45,7 @@ fn properties(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
         Failure::Input(errors.join("\n"))
     })?;
     // As in Java, the last of several values counts.
-    let mut settings: BTreeMap<_, _> =
-        settings.into_iter().map(|one| (one.key, one.value)).collect();
+    let mut settings = settings.into_iter().map(|one| (one.key, one.value)).collect_map();
     // Unknown `ssl.*` keys get no warning here, because `read` has its own advice for them.
     settings.keys().for_each(|key| outside::check_client_key(&name, key, !key.starts_with("ssl.")));
     outside::resolve_client(&mut settings)

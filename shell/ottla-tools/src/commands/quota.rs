@@ -5,6 +5,7 @@ use ottla_client::Admin;
 use ottla_client::admin::{ClientQuota, QuotaHolder};
 use ottla_env::os::OsEnv;
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 use serde_json::{Value, json};
 
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
@@ -80,7 +81,7 @@ impl QuotaEntityFlags {
         ];
         let given =
             PARTS.into_iter().zip(flags).filter(|(_, (name, each))| name.is_some() || *each);
-        given.map(|(part, (name, _))| (Str::from(part), name.map(Str::from))).collect()
+        given.map(|(part, (name, _))| (Str::from(part), name.map(Str::from))).collect_map()
     }
 }
 

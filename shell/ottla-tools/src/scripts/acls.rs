@@ -8,6 +8,7 @@ use ottla_client::admin::{
 };
 use ottla_protocol::Str;
 use ottla_protocol::acl::CLUSTER_NAME;
+use ottla_trees::CollectTree;
 
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::{ScriptOutcome, fail, usage};
@@ -154,7 +155,7 @@ fn operations(flags: &ScriptFlags, kind: AclResourceType) -> ScriptOutcome<BTree
     ];
     if flags.any(&["producer", "consumer"]) {
         let needed = ROLES.iter().filter(|(role, of, _)| flags.has(role) && *of == kind);
-        return Ok(needed.flat_map(|(.., operations)| operations.iter().copied()).collect());
+        return Ok(needed.flat_map(|(.., operations)| operations.iter().copied()).collect_set());
     }
     let valid = || {
         AclOperation::VALUES

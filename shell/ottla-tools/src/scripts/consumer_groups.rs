@@ -9,6 +9,7 @@ use ottla_protocol::messages::OffsetDeleteRequest;
 use ottla_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
+use ottla_trees::CollectTree;
 
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::ScriptOutcome;
@@ -100,7 +101,7 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
 async fn act(call: &ScriptCall, action: &str) -> ScriptOutcome {
     let admin = call.connect().await?;
     let mut groups: BTreeSet<Str> =
-        call.flags.all("group").into_iter().map(Str::copy_from).collect();
+        call.flags.all("group").into_iter().map(Str::copy_from).collect_set();
     if call.flags.has("all-groups") {
         groups.extend(
             crate::scripts::groups::listed(&admin, true).await?.into_iter().map(|one| one.group),

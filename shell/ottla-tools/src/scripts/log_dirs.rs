@@ -1,8 +1,7 @@
 //! `kafka-log-dirs`.
 
-use std::collections::BTreeSet;
-
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use ottla_trees::CollectTree;
 
 use crate::scripts::call::{ScriptCall, say};
 use crate::scripts::error::{ScriptOutcome, fail};
@@ -26,7 +25,7 @@ const HELP: &str = "
 
 async fn main(call: &ScriptCall) -> ScriptOutcome {
     call.flags.one_of(&["describe"])?;
-    let mut ids = BTreeSet::<i32>::from_iter(call.flags.list("broker-list")?);
+    let mut ids = call.flags.list("broker-list")?.collect_set();
     let topics = call.flags.list("topic-list")?;
     let admin = call.connect().await?;
     let running = &admin.client().cluster().brokers;

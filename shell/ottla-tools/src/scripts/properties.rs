@@ -11,6 +11,7 @@ use ottla_client::{
 use ottla_config::parse;
 use ottla_protocol::Str;
 use ottla_protocol::records::Compression;
+use ottla_trees::CollectTree;
 
 use crate::scripts::error::{ScriptOutcome, fail};
 use crate::scripts::flags::ScriptFlags;
@@ -35,7 +36,7 @@ impl ScriptProperties {
     pub(crate) fn read(path: &str) -> ScriptOutcome<Self> {
         let settings = parse::properties::parse(path, &files::settings(path)?);
         let settings = settings.map_err(|errors| joined(errors, "\n"))?;
-        Ok(Self(settings.into_iter().map(|one| (one.key, one.value)).collect()))
+        Ok(Self(settings.into_iter().map(|one| (one.key, one.value)).collect_map()))
     }
 
     pub(crate) fn set(&mut self, key: &str, value: &str) {

@@ -1,8 +1,7 @@
 //! `kafka-reassign-partitions`.
 
-use std::collections::BTreeMap;
-
 use ottla_client::admin::Fates;
+use ottla_trees::CollectTree;
 
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::{ScriptError, ScriptOutcome};
@@ -115,10 +114,12 @@ async fn execute(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scri
     throttles::set(call, admin, &active, &current, plan).await?;
     let wanted = plan.iter().map(|(partition, one)| (partition.clone(), one.brokers.clone()));
     let outcomes = if call.flags.has("disallow-replication-factor-change") {
-        admin.move_replicas(&wanted.collect()).await?
+        admin.move_replicas(&wanted.collect_map()).await?
     } else {
         admin
-            .alter_reassignments(&wanted.map(|(partition, ids)| (partition, Some(ids))).collect())
+            .alter_reassignments(
+                &wanted.map(|(partition, ids)| (partition, Some(ids))).collect_map(),
+            )
             .await?
     };
     report(call, "Error reassigning partition(s):", &outcomes)?;
@@ -170,8 +171,7 @@ async fn verify(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> Scrip
 
 async fn cancel(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan) -> ScriptOutcome {
     let active = admin.list_reassignments().await?.into_keys();
-    let ended: BTreeMap<_, _> =
-        active.filter(|one| plan.contains_key(one)).map(|one| (one, None)).collect();
+    let ended = active.filter(|one| plan.contains_key(one)).map(|one| (one, None)).collect_map();
     if ended.is_empty() {
         call.line("None of the specified partition reassignments are active.");
     } else {

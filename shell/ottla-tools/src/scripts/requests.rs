@@ -18,6 +18,7 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsRequest,
 };
 use ottla_protocol::{ErrorCode, Request, Str};
+use ottla_trees::CollectTree;
 
 use crate::scripts::call::{OsAdmin, note};
 use crate::scripts::error::{ScriptOutcome, fail};
@@ -178,7 +179,7 @@ pub(crate) async fn offsets(
     partitions: &[TopicPartition],
     spec: OffsetSpec,
 ) -> ScriptOutcome<BTreeMap<TopicPartition, i64>> {
-    let names: BTreeSet<Str> = partitions.iter().map(|one| one.topic.clone()).collect();
+    let names: BTreeSet<Str> = partitions.iter().map(|one| one.topic.clone()).collect_set();
     let cluster = admin.client().metadata(Some(&Vec::from_iter(names))).await?;
     let mut wanted = Vec::new();
     for one in partitions {
@@ -188,7 +189,7 @@ pub(crate) async fn offsets(
         }
     }
     let found = admin.list_offsets(&wanted, Isolation::ReadUncommitted).await?;
-    Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
+    Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect_map())
 }
 
 /// The data directories of a broker, with all replicas.
@@ -214,5 +215,5 @@ pub(crate) fn replicas_in(
                 .iter()
                 .map(|one| (TopicPartition::new(&topic.name, one.partition_index), one))
         })
-        .collect()
+        .collect_map()
 }

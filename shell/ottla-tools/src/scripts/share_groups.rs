@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_client::admin::ShareGroupDescription;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::output;
 use crate::scripts::call::{OsAdmin, ScriptCall, note, say};
@@ -93,7 +94,7 @@ fn action(flags: &ScriptFlags) -> ScriptOutcome<&'static str> {
 async fn act(call: &ScriptCall, action: &str) -> ScriptOutcome {
     let one_group = || call.flags.needed::<String>("group").map(Str::from);
     let admin = call.connect().await?;
-    let mut groups = BTreeSet::from_iter(call.flags.all("group").into_iter().map(Str::copy_from));
+    let mut groups = call.flags.all("group").into_iter().map(Str::copy_from).collect_set();
     if call.flags.has("all-groups") {
         groups.extend(admin.list_share_groups().await?.into_iter().map(|one| one.group));
     }
@@ -241,11 +242,11 @@ async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> S
 }
 
 async fn delete_offsets(call: &ScriptCall, admin: &OsAdmin, group: &Str) -> ScriptOutcome {
-    let topics = BTreeSet::from_iter(call.flags.all("topic").into_iter().map(Str::copy_from));
+    let topics = call.flags.all("topic").into_iter().map(Str::copy_from).collect_set();
     let topics = Vec::from_iter(topics);
     let results = admin.delete_share_group_offsets(group, &topics).await.unwrap_or_else(|error| {
         say!(call, "\nError: {}", java::message(&error));
-        topics.iter().map(|topic| (topic.clone(), Err(error.clone()))).collect()
+        topics.iter().map(|topic| (topic.clone(), Err(error.clone()))).collect_map()
     });
     let rows = results.iter().map(|(topic, result)| {
         let error = result.as_ref().err().map(|error| format!("Error: {}", java::message(error)));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_client::TopicPartition;
 use ottla_client::admin::StreamsGroupDescription;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::consumer_groups::{self, reset};
@@ -98,7 +99,7 @@ fn checked_action(flags: &ScriptFlags) -> ScriptOutcome<&'static str> {
 async fn act(call: &ScriptCall, action: &str) -> ScriptOutcome {
     let admin = call.connect().await?;
     let mut groups: BTreeSet<Str> =
-        call.flags.all("group").into_iter().map(Str::copy_from).collect();
+        call.flags.all("group").into_iter().map(Str::copy_from).collect_set();
     if call.flags.has("all-groups") {
         groups.extend(listed(&admin).await?.into_iter().map(|(group, _)| group));
     }
@@ -257,7 +258,8 @@ async fn topics_to_delete(
     let sources = source_topics(&described);
     let internal =
         parts.flat_map(|part| part.repartition_topics.iter().chain(&part.changelog_topics));
-    let mut internal: BTreeSet<&Str> = internal.filter(|name| !sources.contains(name)).collect();
+    let mut internal: BTreeSet<&Str> =
+        internal.filter(|name| !sources.contains(name)).collect_set();
     if !call.flags.has("delete-all-internal-topics") {
         let named: Vec<Str> =
             call.flags.all("delete-internal-topic").into_iter().map(Str::copy_from).collect();
@@ -295,7 +297,7 @@ fn has_internal_name(topic: &str, group: &str) -> bool {
 }
 
 fn source_topics(group: &StreamsGroupDescription) -> BTreeSet<&Str> {
-    group.subtopologies.iter().flat_map(|part| &part.source_topics).collect()
+    group.subtopologies.iter().flat_map(|part| &part.source_topics).collect_set()
 }
 
 /// Topics that are gone already count as deleted.

@@ -11,6 +11,7 @@ use ottla_protocol::Uuid;
 use ottla_tools::commands::{ClusterFlags, Format};
 use ottla_tools::position::Position;
 use ottla_tools::units;
+use ottla_trees::CollectTree;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
@@ -166,7 +167,7 @@ impl RestoreBackup {
         }
         let directories = here.into_iter().zip(self.data.iter().cloned()).collect();
         Ok(RestoreNodes {
-            brokers: brokers.into_iter().collect(),
+            brokers: brokers.collect_set(),
             directories,
             step_bytes: STEP_BYTES,
             skips_damage: self.skip_damaged,

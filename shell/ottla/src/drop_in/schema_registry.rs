@@ -16,6 +16,7 @@ use ottla_registry::{RegistryOptions, SchemaRegistry};
 use ottla_schema::CompatibilityLevel;
 use ottla_tools::commands::client_security;
 use ottla_tools::output::announce;
+use ottla_trees::CollectTree;
 
 use super::REGISTRY_SCRIPT;
 use crate::{loading, logging};
@@ -42,7 +43,7 @@ fn start(file: Option<&Path>) -> Result<(), String> {
     });
     let given = from_file.into_iter().map(|one| (one.key, one.value)).chain(variables);
     let mut given =
-        StandaloneSettings(given.filter(|(_, value)| !value.trim().is_empty()).collect());
+        StandaloneSettings(given.filter(|(_, value)| !value.trim().is_empty()).collect_map());
     ottla_tools::outside::resolve_client(&mut given.0)?;
     let http = given.http()?;
     let options = given.options()?;

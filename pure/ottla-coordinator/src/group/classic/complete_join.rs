@@ -4,6 +4,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::Str;
 use ottla_protocol::messages::JoinGroupResponse;
 use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
+use ottla_trees::CollectTree;
 
 use super::group::ClassicGroup;
 use super::state::GroupState;
@@ -84,7 +85,7 @@ impl ClassicGroup {
             let session_timeout_ms = member.session_timeout_ms;
             step.schedule(self.heartbeat_timer(member_id), session_timeout_ms);
         }
-        self.pending_sync = member_ids.into_iter().collect();
+        self.pending_sync = member_ids.collect_set();
         let timer = Timer::Sync { group: self.group_id.clone() };
         step.schedule(timer, self.rebalance_timeout_ms());
     }

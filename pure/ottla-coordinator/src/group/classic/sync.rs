@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::group::ClassicGroup;
 use super::state::GroupState;
@@ -74,7 +75,7 @@ impl ClassicGroup {
     /// the record has the time of the previous state change.
     fn assign(&mut self, step: &mut GroupStep, request: &SyncGroupRequest) {
         let given: BTreeMap<&Str, &Bytes> =
-            request.assignments.iter().map(|a| (&a.member_id, &a.assignment)).collect();
+            request.assignments.iter().map(|a| (&a.member_id, &a.assignment)).collect_map();
         for member in self.members.values_mut() {
             let share = given.get(&member.member_id).copied();
             member.assignment = share.map(|s| Bytes::copy_from_slice(s)).unwrap_or_default();

@@ -1,9 +1,10 @@
 //! Computes the target assignment of a group, once for each group epoch and at most once in an assignment interval.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_metadata::image::MetadataImage;
+use ottla_trees::CollectTree;
 
 use super::draft::GroupDraft;
 use super::group::ConsumerGroup;
@@ -32,8 +33,7 @@ impl GroupDraft {
         }
         let epoch = group.epoch;
         let candidates: Vec<Candidate> = self.candidates(image);
-        let topics: BTreeSet<_> =
-            candidates.iter().flat_map(|c| c.topics.iter().copied()).collect();
+        let topics = candidates.iter().flat_map(|c| c.topics.iter().copied()).collect_set();
         let assignor = preferred_assignor(group, &settings.consumer_assignors);
         let shares = assignor.assign(&candidates, &sizes(image, &topics));
         for (candidate, partitions) in candidates.into_iter().zip(shares) {

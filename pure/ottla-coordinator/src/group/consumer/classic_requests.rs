@@ -10,6 +10,7 @@ use ottla_protocol::messages::{
     SyncGroupResponse,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::advance::{Advance, MemberUpdate};
 use super::draft::{self, GroupDraft};
@@ -111,7 +112,7 @@ fn updated(
             client_id: join.client.client_id.detach(),
             client_host: join.client.client_host.detach(),
         },
-        topics: subscription.topics.iter().map(Str::detach).collect(),
+        topics: subscription.topics.iter().map(Str::detach).collect_set(),
         pattern: None,
         rebalance_timeout_ms: join.rebalance_timeout_ms(),
         assignor: None,

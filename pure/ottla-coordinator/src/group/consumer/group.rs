@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_metadata::SharedMap;
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::member::ConsumerMember;
 use super::records::{ConsumerChange, ResolvedPattern};
@@ -125,7 +126,7 @@ impl ConsumerGroup {
     /// Topics that any member is subscribed to, by name or by a regular expression. They need not exist.
     pub(super) fn subscribed_topics(&self) -> BTreeSet<&Str> {
         let matched = self.patterns.values().flat_map(|pattern| &pattern.topics);
-        self.subscribers.keys().chain(matched).collect()
+        self.subscribers.keys().chain(matched).collect_set()
     }
 
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::draft::{self, GroupDraft, GroupRefusal, refuse};
 use super::embedded;
@@ -151,7 +152,7 @@ fn upgraded(
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
         },
-        topics: subscription.topics.iter().map(Str::detach).collect(),
+        topics: subscription.topics.iter().map(Str::detach).collect_set(),
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         classic: Some(ClassicSupport {
             session_timeout_ms: member.session_timeout_ms,

@@ -6,6 +6,7 @@ use ottla_metadata::authorizer::Requester;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::draft::{GroupRefusal, refuse};
 use ottla_pattern::NamePattern;
@@ -36,7 +37,7 @@ pub(super) fn matching(
             client.may(image, AclOperation::Describe, AclResourceType::Topic, name)
         })
     };
-    topics.map(|topic| topic.name.clone()).filter(is_visible).collect()
+    topics.map(|topic| topic.name.clone()).filter(is_visible).collect_set()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use ottla_protocol::messages::offset_delete_response::{
 };
 use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_trees::CollectTree;
 
 use crate::group::classic::GroupState;
 use crate::group::hard::{Hard, StoredGroup};
@@ -100,8 +101,8 @@ pub(crate) fn topics_deleted(hard: &Hard, step: &mut GroupStep, topics: &[(Str, 
     }
     step.decision.separable = true;
     let deleted: BTreeSet<(&str, Uuid)> =
-        topics.iter().map(|(name, topic_id)| (name.as_str(), *topic_id)).collect();
-    let names: BTreeSet<&Str> = topics.iter().map(|(name, _)| name).collect();
+        topics.iter().map(|(name, topic_id)| (name.as_str(), *topic_id)).collect_set();
+    let names: BTreeSet<&Str> = topics.iter().map(|(name, _)| name).collect_set();
     // For each group, topic and partition: whether all of its offsets, committed or in open transactions, belong to deleted topics.
     let mut partitions: BTreeMap<(&Str, &Str, i32), bool> = BTreeMap::new();
     let stores = std::iter::once(hard.offsets().committed()).chain(hard.offsets().pending());

@@ -9,6 +9,7 @@ use ottla_protocol::messages::share_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions as DescribedTopic,
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::command::{ShareGroupAnswer, ShareGroupCommand, ShareGroupReply, StartOffsets};
 use super::draft::ShareDraft;
@@ -108,7 +109,7 @@ pub(crate) fn topics_deleted(
     step: &mut GroupStep,
     topics: &[(Str, Uuid)],
 ) {
-    let gone: BTreeSet<Uuid> = topics.iter().map(|(_, id)| *id).collect();
+    let gone: BTreeSet<Uuid> = topics.iter().map(|(_, id)| *id).collect_set();
     for (id, group) in hard.groups() {
         let StoredGroup::Share(group) = group else { continue };
         if group.topics.names.keys().any(|topic| gone.contains(topic)) {
@@ -148,7 +149,7 @@ impl ShareDraft {
         asked: Option<BTreeSet<Uuid>>,
     ) -> TopicPartitions {
         let known = Arc::clone(&self.group.topics);
-        let asked = asked.unwrap_or_else(|| known.names.keys().copied().collect());
+        let asked = asked.unwrap_or_else(|| known.names.keys().copied().collect_set());
         let partitions = all_partitions(image, asked.iter().filter(|id| known.has(id)));
         self.change_topics(step, image, |topics| {
             topics.initializing.retain(|id, _| !asked.contains(id));

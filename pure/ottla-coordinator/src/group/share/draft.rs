@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ottla_metadata::controller::Refusal;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::group::{NEW_GROUP_EPOCH, ShareChange, ShareGroup, StatefulTopics};
 use super::records;
@@ -73,7 +74,7 @@ impl ShareDraft {
             let name = image.topics.by_id(*id).map(|topic| &topic.name).or(topics.names.get(id));
             (*id, name.cloned().unwrap_or_default())
         };
-        let topics = StatefulTopics { names: ids.map(name).collect(), ..topics };
+        let topics = StatefulTopics { names: ids.map(name).collect_map(), ..topics };
         if topics != *self.group.topics {
             self.put(step, ShareChange::Topics(Some(Arc::new(topics))));
         }
@@ -117,7 +118,12 @@ impl ShareDraft {
             member_id: id.clone(),
             instance_id: None,
             topics: Arc::new(
-                member.profile.topics.iter().filter_map(|name| image.topics.id_of(name)).collect(),
+                member
+                    .profile
+                    .topics
+                    .iter()
+                    .filter_map(|name| image.topics.id_of(name))
+                    .collect_set(),
             ),
             current: group.targets.get(id).cloned().unwrap_or_default(),
         });

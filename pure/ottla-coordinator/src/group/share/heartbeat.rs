@@ -10,6 +10,7 @@ use ottla_protocol::messages::share_group_heartbeat_response::{
 };
 use ottla_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::command::{ShareGroupAnswer, ShareGroupReply, ShareHeartbeat};
 use super::draft::ShareDraft;
@@ -121,7 +122,7 @@ impl ShareDraft {
         beat: &ShareHeartbeat,
     ) -> ShareAssignment {
         let topics = beat.request.subscribed_topic_names.as_ref();
-        let topics = topics.map(|names| Arc::new(names.iter().cloned().collect()));
+        let topics = topics.map(|names| Arc::new(names.iter().cloned().collect_set()));
         let profile = ShareProfile {
             rack_id: beat.request.rack_id.clone().or_else(|| before.profile.rack_id.clone()),
             client_id: beat.client_id.clone(),

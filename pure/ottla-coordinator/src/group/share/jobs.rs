@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::command::{StartOffsets, StateJob, StateJobOutcome};
 use super::draft::ShareDraft;
@@ -129,9 +130,9 @@ impl ShareDraft {
                 .partitions
                 .iter()
                 .filter(|(index, _)| ready.is_none_or(|ready| !ready.contains(index)));
-            Some((topic.id, lacking.map(|(index, _)| (*index, start_offset)).collect()))
+            Some((topic.id, lacking.map(|(index, _)| (*index, start_offset)).collect_map()))
         });
-        missing.collect()
+        missing.collect_map()
     }
 
     /// Records the partitions as initializing, and returns the job. If a deletion of their topics is unfinished, the job does that
@@ -184,6 +185,6 @@ pub(super) fn all_partitions<'a>(
 ) -> TopicPartitions {
     let topics = topics.filter_map(|id| image.topics.by_id(*id));
     topics
-        .map(|topic| (topic.id, topic.partitions.iter().map(|(index, _)| *index).collect()))
-        .collect()
+        .map(|topic| (topic.id, topic.partitions.iter().map(|(index, _)| *index).collect_set()))
+        .collect_map()
 }

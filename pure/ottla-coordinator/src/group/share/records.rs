@@ -15,6 +15,7 @@ use ottla_protocol::messages::{
     ShareGroupTargetAssignmentMetadataValue,
 };
 use ottla_protocol::{Decoder, Message, Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::group::{ShareAssignment, ShareChange, ShareProfile, StatefulTopics};
 use crate::assignor::TopicPartitions;
@@ -79,7 +80,7 @@ fn read<M: Message, T>(
 
 fn by_topic<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> TopicPartitions {
     let topics = topics.filter(|(_, partitions)| !partitions.is_empty());
-    topics.map(|(id, partitions)| (id, partitions.iter().copied().collect())).collect()
+    topics.map(|(id, partitions)| (id, partitions.iter().copied().collect_set())).collect_map()
 }
 
 fn profile(value: ShareGroupMemberMetadataValue) -> ShareProfile {
@@ -87,7 +88,7 @@ fn profile(value: ShareGroupMemberMetadataValue) -> ShareProfile {
         rack_id: value.rack_id.as_ref().map(Str::detach),
         client_id: value.client_id.detach(),
         client_host: value.client_host.detach(),
-        topics: Arc::new(value.subscribed_topic_names.iter().map(Str::detach).collect()),
+        topics: Arc::new(value.subscribed_topic_names.iter().map(Str::detach).collect_set()),
     }
 }
 
@@ -110,8 +111,8 @@ fn topics(value: ShareGroupStatePartitionMetadataValue) -> Arc<StatefulTopics> {
     Arc::new(StatefulTopics {
         initializing: by_topic(initializing.iter().map(|t| (t.topic_id, &t.partitions))),
         initialized: by_topic(initialized.iter().map(|t| (t.topic_id, &t.partitions))),
-        deleting: value.deleting_topics.iter().map(|t| t.topic_id).collect(),
-        names: names.collect(),
+        deleting: value.deleting_topics.iter().map(|t| t.topic_id).collect_set(),
+        names: names.collect_map(),
     })
 }
 

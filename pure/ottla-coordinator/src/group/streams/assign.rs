@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ottla_protocol::Str;
 use ottla_protocol::messages::StreamsGroupMetadataValue;
 use ottla_protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
+use ottla_trees::CollectTree;
 
 use super::command::StreamsOptions;
 use super::draft::StreamsDraft;
@@ -42,7 +43,7 @@ impl StreamsDraft {
         let stored = stored.map(|one| (one.key.as_str(), one.value.as_str().to_owned()));
         let is_same = known.metadata_hash == layout.hash
             && known.validated_topology_epoch == validated
-            && stored.collect::<BTreeMap<_, _>>() == settings;
+            && stored.collect_map() == settings;
         if is_same && !must {
             return;
         }

@@ -10,6 +10,7 @@ use ottla_protocol::messages::streams_group_heartbeat_response::{Status, TaskIds
 use ottla_protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
 use ottla_protocol::messages::{StreamsGroupHeartbeatResponse, StreamsGroupMemberMetadataValue};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::command::StreamsHeartbeat;
 use super::draft::{StreamsDraft, shortened};
@@ -331,7 +332,8 @@ fn updated(
         });
     }
     if let Some(asked) = &request.client_tags {
-        let asked: BTreeMap<&Str, &Str> = asked.iter().map(|tag| (&tag.key, &tag.value)).collect();
+        let asked: BTreeMap<&Str, &Str> =
+            asked.iter().map(|tag| (&tag.key, &tag.value)).collect_map();
         if asked != tags(&new) {
             let tag = |(key, value): (&Str, &Str)| KeyValue {
                 key: key.clone(),
@@ -345,5 +347,5 @@ fn updated(
 }
 
 fn tags(profile: &StreamsGroupMemberMetadataValue) -> BTreeMap<&Str, &Str> {
-    profile.client_tags.iter().map(|tag| (&tag.key, &tag.value)).collect()
+    profile.client_tags.iter().map(|tag| (&tag.key, &tag.value)).collect_map()
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::task::TASKS_MAX;
 use super::topology::{AppTopology, InternalTopicPlan, SubtopologySpec};
@@ -85,7 +86,7 @@ impl TopicSizing<'_> {
         let topology = self.topology;
         let sources = topology.parts.values().flat_map(|part| &part.sources);
         let absent: BTreeSet<&Str> =
-            sources.filter(|name| !self.image.topics.contains(name)).collect();
+            sources.filter(|name| !self.image.topics.contains(name)).collect_set();
         if !absent.is_empty() {
             let text = format!("Source topics {} are missing.", summary(absent.into_iter()));
             return Err(LayoutFault::Obstacle(MISSING_SOURCE_TOPICS, text));
@@ -209,7 +210,7 @@ impl TopicSizing<'_> {
     }
 
     fn missing_topics(&self) -> Result<Vec<CreatableTopic>, LayoutFault> {
-        let plans: BTreeMap<_, _> = self.topology.internal_topics().collect();
+        let plans = self.topology.internal_topics().collect_map();
         let mut missing = Vec::new();
         for (name, plan) in plans {
             let size = self.sizes.get(name).copied().unwrap_or_default();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::Str;
 use ottla_protocol::messages::StreamsGroupMemberMetadataValue;
+use ottla_trees::CollectTree;
 
 use super::task::{TaskKey, TaskRole, TaskRoles};
 use crate::group::consumer::MemberState;
@@ -51,7 +52,7 @@ impl TaskProgress {
     }
 
     pub(super) fn roles(&self) -> TaskRoles {
-        self.assigned.iter().map(|(task, held)| (task.clone(), held.role)).collect()
+        self.assigned.iter().map(|(task, held)| (task.clone(), held.role)).collect_map()
     }
 
     /// All tasks that count as the member's. A task that is changing from active to standby occurs twice.

@@ -8,6 +8,7 @@ use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
 use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
 use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
+use ottla_trees::CollectTree;
 
 use super::layout::{self, TaskLayout};
 use super::task::{TASKS_MAX, TaskKey};
@@ -62,7 +63,7 @@ impl StreamsMemory {
         let read = |offsets: &Vec<TaskOffset>| {
             let offsets = offsets.iter().take(TASKS_MAX);
             Arc::new(
-                offsets.map(|o| ((o.subtopology_id.detach(), o.partition), o.offset)).collect(),
+                offsets.map(|o| ((o.subtopology_id.detach(), o.partition), o.offset)).collect_map(),
             )
         };
         let known = self.offsets.get(&request.member_id).cloned().unwrap_or_default();

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use super::task::{TaskKey, TaskRole, TaskRoles};
 
@@ -105,7 +106,7 @@ impl<'a> StickyAssignment<'a> {
             tasks,
             shares: vec![TaskRoles::new(); members.len()],
             process_of,
-            by_load: processes.iter().map(ProcessLoad::rank).zip(0..).collect(),
+            by_load: processes.iter().map(ProcessLoad::rank).zip(0..).collect_set(),
             processes,
             former,
             stored,

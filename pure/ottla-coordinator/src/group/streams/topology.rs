@@ -7,6 +7,7 @@ use ottla_protocol::messages::{
     StreamsGroupTopologyValue, streams_group_heartbeat_request as asked,
     streams_group_topology_value as stored,
 };
+use ottla_trees::CollectTree;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct AppTopology {
@@ -38,12 +39,13 @@ pub(super) struct InternalTopicPlan {
 impl AppTopology {
     pub(super) fn of(value: &StreamsGroupTopologyValue) -> Self {
         let parts = value.subtopologies.iter();
-        let parts: BTreeMap<Str, SubtopologySpec> =
-            parts.map(|part| (part.subtopology_id.detach(), SubtopologySpec::of(part))).collect();
+        let parts: BTreeMap<Str, SubtopologySpec> = parts
+            .map(|part| (part.subtopology_id.detach(), SubtopologySpec::of(part)))
+            .collect_map();
         let readers = parts
             .iter()
             .flat_map(|(id, part)| part.inputs().map(|name| (name.clone(), id.clone())));
-        Self { epoch: value.epoch, readers: readers.collect(), parts }
+        Self { epoch: value.epoch, readers: readers.collect_map(), parts }
     }
 
     /// Repartition topics and changelogs. A name may come several times.
@@ -55,7 +57,10 @@ impl AppTopology {
 impl SubtopologySpec {
     fn of(part: &stored::Subtopology) -> Self {
         let plans = |topics: &[stored::TopicInfo]| {
-            topics.iter().map(|topic| (topic.name.detach(), InternalTopicPlan::of(topic))).collect()
+            topics
+                .iter()
+                .map(|topic| (topic.name.detach(), InternalTopicPlan::of(topic)))
+                .collect_map()
         };
         let at = |index: &i16| usize::try_from(*index).ok();
         let copartitioned = part.copartition_groups.iter().map(|group| {
@@ -63,14 +68,14 @@ impl SubtopologySpec {
             let repartitioned = group.repartition_source_topics.iter();
             let repartitioned = repartitioned
                 .filter_map(|i| Some(&part.repartition_source_topics.get(at(i)?)?.name));
-            sources.chain(repartitioned).map(Str::detach).collect()
+            sources.chain(repartitioned).map(Str::detach).collect_set()
         });
         Self {
-            sources: part.source_topics.iter().map(Str::detach).collect(),
+            sources: part.source_topics.iter().map(Str::detach).collect_set(),
             repartition_sources: plans(&part.repartition_source_topics),
-            repartition_sinks: part.repartition_sink_topics.iter().map(Str::detach).collect(),
+            repartition_sinks: part.repartition_sink_topics.iter().map(Str::detach).collect_set(),
             changelogs: plans(&part.state_changelog_topics),
-            copartitioned: copartitioned.collect(),
+            copartitioned: copartitioned.collect_set(),
         }
     }
 
@@ -85,7 +90,7 @@ impl InternalTopicPlan {
         Self {
             partitions: topic.partitions,
             replication_factor: topic.replication_factor,
-            configs: configs.collect(),
+            configs: configs.collect_map(),
         }
     }
 }

@@ -9,6 +9,7 @@ use ottla_protocol::messages::{
     describe_share_group_offsets_response as offsets,
     share_group_describe_response::DescribedGroup,
 };
+use ottla_trees::CollectTree;
 
 use super::groups::authorize_descriptions;
 use super::{Admitted, Authorize, take_denied};
@@ -155,7 +156,7 @@ macro_rules! authorize_state_requests {
             fn admit(&mut self, access: &RequestAccess) -> Admitted<Self::Response> {
                 Admitted::whole(access.check_cluster(), |code| {
                     let places = self.questions().into_iter().map(|(key, _)| (key.topic_id, key.partition));
-                    Self::response(places.map(|place| (place, Err(Refusal { code, message: message(code) }))).collect())
+                    Self::response(places.map(|place| (place, Err(Refusal { code, message: message(code) }))).collect_map())
                 })
             }
         }

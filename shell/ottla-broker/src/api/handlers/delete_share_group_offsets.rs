@@ -8,6 +8,7 @@ use ottla_metadata::controller::Refusal;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as ClearedTopic;
 use ottla_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
+use ottla_trees::CollectTree;
 
 use crate::api::context::RequestContext;
 use crate::api::share_groups::{check_change, error_of, failures_by_topic};
@@ -35,7 +36,7 @@ async fn delete<E: Env>(
     let image = node.metadata.image();
     check_change(&image, &request.group_id)?;
     let ids = request.topics.iter().filter_map(|topic| image.topics.id_of(&topic.topic_name));
-    let command = ShareGroupCommand::DeleteOffsets(Some(ids.collect()));
+    let command = ShareGroupCommand::DeleteOffsets(Some(ids.collect_set()));
     let failures =
         failures_by_topic(node.coordinators.share_groups.change(&request.group_id, command).await?);
     let unknown =

@@ -13,6 +13,7 @@ use ottla_protocol::messages::describe_delegation_token_response::{
 use ottla_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 use ottla_sasl::delegation::TokenHmac;
+use ottla_trees::CollectTree;
 
 use crate::api::access::RequestAccess;
 use crate::api::context::RequestContext;
@@ -36,7 +37,10 @@ pub(crate) async fn handle<E: Env>(
         return refused(ErrorCode::DelegationTokenAuthDisabled);
     };
     let asked: Option<BTreeSet<String>> = request.owners.map(|owners| {
-        owners.iter().map(|one| format!("{}:{}", one.principal_type, one.principal_name)).collect()
+        owners
+            .iter()
+            .map(|one| format!("{}:{}", one.principal_type, one.principal_name))
+            .collect_set()
     });
     let client = context.principal.text();
     let access = RequestAccess::of(node, context, ApiKey::DescribeDelegationToken);

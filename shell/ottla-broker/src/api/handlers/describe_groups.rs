@@ -15,6 +15,7 @@ use ottla_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::private_fields::GroupEvent;
 use ottla_protocol::{ErrorCode, Str};
 use ottla_queue::QueueCounts;
+use ottla_trees::CollectTree;
 
 use crate::api::context::RequestContext;
 use crate::api::operations;
@@ -27,7 +28,7 @@ pub(crate) async fn handle<E: Env>(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     if QueueCounts::is_asked(&request.unknown_tagged_fields) {
-        let asked: BTreeSet<&str> = request.groups.iter().map(Str::as_str).collect();
+        let asked: BTreeSet<&str> = request.groups.iter().map(Str::as_str).collect_set();
         let mut counts = node.queues.counts();
         counts.retain(|one| asked.contains(one.group.as_str()));
         let unknown_tagged_fields = vec![QueueCounts::field(&counts)];

@@ -26,6 +26,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::private_fields::{GivenUp, QueueProgress};
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::list_offsets::{CONSUMER, LATEST};
 use crate::api::context::RequestContext;
@@ -110,7 +111,7 @@ async fn describe<E: Env>(
     let has_states = !group.is_empty() && image.topics.contains("__share_group_state");
     let places: BTreeSet<TopicPlace> = places
         .filter(|(id, index)| has_states && image.topics.partition(*id, *index).is_some())
-        .collect();
+        .collect_set();
     let question = |(topic_id, partition)| {
         (ShareStateKey { group: group.clone(), topic_id, partition }, StateOperation::Summarize)
     };

@@ -15,6 +15,7 @@ use ottla_protocol::messages::describe_topic_partitions_response::{
 };
 use ottla_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::api::access::RequestAccess;
 use crate::api::context::RequestContext;
@@ -64,7 +65,7 @@ fn page(
             }
         }
     } else {
-        let names: BTreeSet<&Str> = request.topics.iter().map(|topic| &topic.name).collect();
+        let names: BTreeSet<&Str> = request.topics.iter().map(|topic| &topic.name).collect_set();
         for name in names.into_iter().filter(|name| name.as_str() >= from) {
             if let Some(Err(error)) =
                 access.map(|access| access.check(AclResourceType::Topic, name))

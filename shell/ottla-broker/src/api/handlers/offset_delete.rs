@@ -10,6 +10,7 @@ use ottla_protocol::messages::offset_delete_response::{
 };
 use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use crate::api::context::RequestContext;
 use crate::node::Node;
@@ -56,7 +57,7 @@ pub(crate) async fn handle<E: Env>(
 fn merge(response: &mut OffsetDeleteResponse, unknown: Vec<OffsetDeleteResponseTopic>) {
     let topics = &mut response.topics;
     let names = topics.iter().map(|topic| topic.name.clone());
-    let mut places: BTreeMap<Str, usize> = names.zip(0..).collect();
+    let mut places: BTreeMap<Str, usize> = names.zip(0..).collect_map();
     for topic in unknown {
         let place = *places.entry(topic.name.clone()).or_insert(topics.len());
         match topics.get_mut(place) {

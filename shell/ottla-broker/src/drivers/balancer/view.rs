@@ -6,6 +6,7 @@ use ottla_balance::{BalanceView, BrokerFuture, BrokerLoad, BrokerView, Partition
 use ottla_config::BrokerConfig;
 use ottla_metadata::image::{MetadataImage, TopicImage};
 use ottla_protocol::private_fields::SlowBroker;
+use ottla_trees::CollectTree;
 
 use crate::size_settings::SizeSettings;
 
@@ -36,9 +37,9 @@ pub(super) fn of(
         )
     });
     let mut view = BalanceView {
-        brokers: brokers.collect(),
-        topics: topics.collect(),
-        size_settings: checksums.collect(),
+        brokers: brokers.collect_map(),
+        topics: topics.collect_map(),
+        size_settings: checksums.collect_map(),
     };
     loads.iter().for_each(|(id, load)| view.add_load(*id, load));
     for (name, partitions) in &mut view.topics {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::{CoordinatedTopic, CoordinatorDriver, hash, topic};
 
@@ -32,12 +33,13 @@ pub(super) async fn locate<E: Env, K: CoordinatedTopic>(
     };
     // A request may have many keys, but they belong to a few shards.
     let by_shard = keys.iter().map(|key| (hash::partition_of(key, partitions), key));
-    let by_shard: BTreeMap<i32, &Str> = by_shard.collect();
+    let by_shard: BTreeMap<i32, &Str> = by_shard.collect_map();
     let searches = by_shard
         .iter()
         .map(|(index, key)| repeat(driver, deadline, || find_shard(driver, own_id, *index, key)));
     let found = join_all(searches).await;
-    let found: BTreeMap<i32, Result<i32, ErrorCode>> = by_shard.into_keys().zip(found).collect();
+    let found: BTreeMap<i32, Result<i32, ErrorCode>> =
+        by_shard.into_keys().zip(found).collect_map();
     keys.iter().map(|key| found[&hash::partition_of(key, partitions)]).collect()
 }
 

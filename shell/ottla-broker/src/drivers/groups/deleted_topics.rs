@@ -2,13 +2,13 @@
 //!
 //! A *shard* is a coordinator's state machine for one partition of its internal topic, such as `__consumer_offsets`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_coordinator::{GroupShard, ShardCommand};
 use ottla_env::Env;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 
 use super::GroupCoordinator;
 use crate::drivers::coordinator::LiveShard;
@@ -22,12 +22,7 @@ pub(super) async fn forget_deleted<E: Env>(
 ) {
     let mut topics = live
         .read(|shard| {
-            shard
-                .hard()
-                .offsets()
-                .topics()
-                .chain(shard.hard().share_topics())
-                .collect::<BTreeSet<_>>()
+            shard.hard().offsets().topics().chain(shard.hard().share_topics()).collect_set()
         })
         .await;
     let image = driver.metadata.image();

@@ -5,6 +5,7 @@ use ottla_coordinator::assignor::ServerAssignor;
 use ottla_coordinator::{ConsumerGroupTimes, GroupSettings, ShareGroupSettings, StreamsSettings};
 use ottla_metadata::image::{MetadataImage, ResourceType};
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 pub(super) fn group_settings(config: &BrokerConfig, image: &MetadataImage) -> GroupSettings {
     let live_brokers = image.live_brokers().count();
@@ -13,7 +14,7 @@ pub(super) fn group_settings(config: &BrokerConfig, image: &MetadataImage) -> Gr
         .map(|(of, overrides)| (Str::copy_from(&of.name), config.group_config(overrides)))
         .collect();
     let own_ms = |pick: fn(&GroupConfig) -> i32| {
-        own.iter().map(|(id, own)| (id.clone(), pick(own))).collect()
+        own.iter().map(|(id, own)| (id.clone(), pick(own))).collect_map()
     };
     let group = &config.group;
     let named = group.consumer_assignors.iter().filter_map(|name| ServerAssignor::named(name));
@@ -62,6 +63,6 @@ fn streams_settings(config: &BrokerConfig, image: &MetadataImage) -> StreamsSett
     StreamsSettings {
         max_size: usize::try_from(config.streams.max_size).unwrap_or(1),
         session_timeout_ms: config.streams.session_timeout_ms,
-        own_session_timeouts_ms: own.collect(),
+        own_session_timeouts_ms: own.collect_map(),
     }
 }

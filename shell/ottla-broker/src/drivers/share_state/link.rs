@@ -22,6 +22,7 @@ use ottla_protocol::messages::{
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
     read_share_group_state_response, write_share_group_state_request,
 };
+use ottla_trees::CollectTree;
 
 use super::{ShareCoordinator, ShareStates};
 use crate::drivers::coordinator::{CoordinatedTopic, partition_of};
@@ -162,7 +163,7 @@ impl<E: Env> ShareStateLink<E> {
             let time_limit = ShareStates::commit_limit(&self.shares.config.get());
             send(&connection, &questions, time_limit).await
         });
-        join_all(asks).await.into_iter().flatten().flatten().collect()
+        join_all(asks).await.into_iter().flatten().flatten().collect_map()
     }
 }
 

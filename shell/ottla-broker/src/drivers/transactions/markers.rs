@@ -18,6 +18,7 @@ use ottla_protocol::messages::write_txn_markers_request::{
 };
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica_manager::{HostedPartition, PartitionRegistry};
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -220,7 +221,7 @@ impl<E: Env> MarkerDriver<E> {
                 let answered = topic.partitions.iter();
                 answered.map(|p| ((topic.name.clone(), p.partition_index), p.error_code))
             })
-            .collect();
+            .collect_map();
         let outcome = |partition: (Str, i32)| {
             let code = answered.get(&partition).copied();
             let code = code.map_or(ErrorCode::NetworkException, ErrorCode::from_code_or_unknown);

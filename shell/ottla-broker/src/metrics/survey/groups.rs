@@ -17,6 +17,7 @@ use ottla_protocol::messages::{
     ShareGroupDescribeRequest, StreamsGroupDescribeRequest,
 };
 use ottla_protocol::private_fields::RemovedUnread;
+use ottla_trees::CollectTree;
 
 use super::{ClusterSurvey, SurveyedGroup, SurveyedGroups, SurveyedOffset};
 use crate::metrics::Monitor;
@@ -222,7 +223,7 @@ impl Membership {
     }
 
     fn reading(count: usize, topics: impl Iterator<Item = Str>) -> Self {
-        Self { count, topics: topics.collect(), subscribes: true }
+        Self { count, topics: topics.collect_set(), subscribes: true }
     }
 }
 

@@ -12,6 +12,7 @@ use ottla_env::{Env, MonoTime, lookup};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::private_fields::{BalancerFinding, SlowBroker};
+use ottla_trees::CollectTree;
 use tokio::sync::mpsc;
 
 use super::questions::{self, ControllerReport, LogDirStatus};
@@ -115,7 +116,7 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
     let client_of_round = client.clone();
-    let ids = brokers.iter().map(|one| one.id).collect();
+    let ids = brokers.iter().map(|one| one.id).collect_set();
     let round = Arc::new(AskRound {
         client: client_of_round,
         options,
@@ -216,7 +217,7 @@ async fn first_answer<E: Env>(
         }));
     }
     drop(answers);
-    let mut silent: BTreeSet<String> = options.bootstrap.iter().cloned().collect();
+    let mut silent: BTreeSet<String> = options.bootstrap.iter().cloned().collect_set();
     let mut reasons: Vec<String> = Vec::new();
     let mut failure = options
         .bootstrap

@@ -12,6 +12,7 @@ use ottla_protocol::messages::{
     ListPartitionReassignmentsRequest, MetadataRequest,
 };
 use ottla_protocol::private_fields::{BalancerFinding, BuildName, ControllerBuild, SlowBroker};
+use ottla_trees::CollectTree;
 
 use super::scrub::ScrubStatus;
 use crate::admin::cordon::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
@@ -144,7 +145,7 @@ pub(super) async fn controller_builds(
     }
     let answer = peer.call(&request, Duration::ZERO).await.ok()?;
     let builds = ControllerBuild::among(&answer.unknown_tagged_fields)?;
-    Some(builds.iter().map(|one| (one.node_id, NodeBuild::named(&one.build))).collect())
+    Some(builds.iter().map(|one| (one.node_id, NodeBuild::named(&one.build))).collect_map())
 }
 
 /// Whether the broker takes no new replicas.
@@ -161,7 +162,7 @@ pub(super) async fn min_insync(
     let all = topics.iter().map(|name| asked(TOPIC, name.clone(), MIN_INSYNC_REPLICAS));
     let values = configs(peer, all.collect()).await?;
     let numbers = values.into_iter().filter_map(|(name, value)| Some((name, value.parse().ok()?)));
-    Ok(numbers.collect())
+    Ok(numbers.collect_map())
 }
 
 fn asked(resource_type: i8, resource_name: Str, key: &'static str) -> DescribeConfigsResource {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::private_fields::{BalancerFinding, SlowBroker};
+use ottla_trees::CollectTree;
 
 use super::ask::{ClusterAnswers, NodeAnswers, NodeContact};
 use super::questions::LogDirStatus;
@@ -125,7 +126,7 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
     }
     let away = away(&nodes);
     let serving = answers.brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.id);
-    let serving: BTreeSet<i32> = serving.filter(|id| !away.contains(id)).collect();
+    let serving: BTreeSet<i32> = serving.filter(|id| !away.contains(id)).collect_set();
     let mut partitions = PartitionStates::default();
     let mut ailing = Vec::new();
     for topic in answers.topics.topics.values() {
@@ -176,7 +177,7 @@ fn away(nodes: &BTreeMap<i32, NodeStatus>) -> BTreeSet<i32> {
     if !brokers().any(|(_, broker)| answers(broker)) {
         return BTreeSet::new();
     }
-    brokers().filter(|(_, broker)| !answers(broker)).map(|(id, _)| id).collect()
+    brokers().filter(|(_, broker)| !answers(broker)).map(|(id, _)| id).collect_set()
 }
 
 fn of_broker(

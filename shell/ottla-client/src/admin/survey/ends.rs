@@ -12,6 +12,7 @@ use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
     ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
 };
+use ottla_trees::CollectTree;
 
 use super::{GroupOverview, GroupSurvey};
 use crate::admin::{Admin, FailedBrokers, PartitionLag};
@@ -121,7 +122,8 @@ impl ReadPartitions {
     }
 
     fn add_leaders(&mut self, answer: &MetadataResponse) {
-        let brokers: BTreeSet<i32> = answer.brokers.iter().map(|broker| broker.node_id).collect();
+        let brokers: BTreeSet<i32> =
+            answer.brokers.iter().map(|broker| broker.node_id).collect_set();
         for topic in &answer.topics {
             let Some(read) = topic.name.as_ref().and_then(|name| self.0.get_mut(name)) else {
                 continue;

@@ -7,6 +7,7 @@ use ottla_env::Env;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::state::{MemberFields, Reported, SharedMember};
 use super::{MemberEvent, MemberProfile, WantedTopics};
@@ -199,7 +200,7 @@ fn react(
             partitions.sort_unstable();
             (topic.topic_id, partitions)
         });
-        fields.target = topics.collect();
+        fields.target = topics.collect_map();
         fields.assignment += 1;
         fields.event = Some(MemberEvent::Assigned);
     }

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_trees::CollectTree;
+
 use super::effect::{DiskEffect, Inode, NameChange};
 use super::file::FileState;
 use super::loss::LossPlan;
@@ -49,7 +51,7 @@ impl DiskState {
     /// Bytes taken by all files that have a name or are open. Other files are kept only because a
     /// power cut may restore them.
     pub(super) fn usage(&self, open: &BTreeMap<Inode, usize>) -> u64 {
-        let named: BTreeSet<Inode> = self.tree.files().collect();
+        let named: BTreeSet<Inode> = self.tree.files().collect_set();
         let is_there = |inode: &Inode| named.contains(inode) || open.contains_key(inode);
         self.files.iter().filter(|(inode, _)| is_there(inode)).map(|(_, file)| file.usage()).sum()
     }
@@ -146,7 +148,7 @@ impl DiskState {
             tree.apply(change);
         }
         let mut files = BTreeMap::new();
-        for inode in tree.files().collect::<BTreeSet<_>>() {
+        for inode in tree.files().collect_set() {
             if let Some(file) = self.files.get(&inode) {
                 let left = if file.is_clean() {
                     file.clone()
@@ -185,7 +187,7 @@ impl DiskState {
 
     /// The files that have a name, or may have one after a power cut.
     pub(super) fn restorable(&self) -> BTreeSet<Inode> {
-        let mut kept: BTreeSet<Inode> = self.tree.files().chain(self.durable.files()).collect();
+        let mut kept: BTreeSet<Inode> = self.tree.files().chain(self.durable.files()).collect_set();
         kept.extend(self.changes.iter().filter_map(|change| match change {
             NameChange::Link { inode, .. } => Some(*inode),
             NameChange::Unlink { .. } | NameChange::Rename { .. } => None,

@@ -14,6 +14,7 @@ use ottla_http::fields::{BodyObject, Posted, Unquoted};
 use ottla_http_records::payload::PayloadFormat;
 use ottla_protocol::Str;
 use ottla_protocol::acl::{AclOperation, AclResourceType};
+use ottla_trees::CollectTree;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -211,7 +212,7 @@ pub(super) async fn subscribe(state: Arc<ProxyState>, call: HttpCall) -> HttpRes
             })?;
             match topics.is_empty() {
                 true => RecordSource::Nothing,
-                false => RecordSource::Topics(topics.into_iter().map(Str::from).collect()),
+                false => RecordSource::Topics(topics.into_iter().map(Str::from).collect_set()),
             }
         }
         SubscriptionBody { topics: None, topic_pattern: Some(pattern) } => {

@@ -1,6 +1,5 @@
 //! The routes of the REST proxy's API v3 for consumer groups, their members and their lag.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
@@ -12,6 +11,7 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::topics;
 use ottla_protocol::Str;
 use ottla_protocol::messages::ConsumerGroupDescribeRequest;
+use ottla_trees::CollectTree;
 use serde_json::{Value, json};
 
 use super::links::ClusterCall;
@@ -257,8 +257,8 @@ async fn all_lags<'a>(
     GroupDescription { group, members, .. }: &'a GroupDescription,
 ) -> HttpResult<Vec<CommittedLag<'a>>> {
     let node = cluster.call.node()?;
-    let owners: BTreeMap<_, _> =
-        members.iter().flat_map(|one| one.assignment.iter().map(move |at| (at, one))).collect();
+    let owners =
+        members.iter().flat_map(|one| one.assignment.iter().map(move |at| (at, one))).collect_map();
     // Read the committed offsets before the end offsets. In the other order they could be higher than the end offsets.
     let mut committed = cluster.admin.group_offsets(group).await?;
     committed.retain(|at, _| {

@@ -10,6 +10,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_trees::CollectTree;
 use serde_json::json;
 
 use super::{CommandResult, Format, facts};
@@ -133,8 +134,8 @@ fn layers_of(entries: &[ConfigEntry]) -> Layers {
     };
     let own = from(ConfigSource::StaticBroker).map(|(key, value)| Setting::flag(key, value));
     Layers::new(own).with_dynamic(
-        from(ConfigSource::DynamicBroker).collect(),
-        from(ConfigSource::DynamicDefaultBroker).collect(),
+        from(ConfigSource::DynamicBroker).collect_map(),
+        from(ConfigSource::DynamicDefaultBroker).collect_map(),
     )
 }
 

@@ -1,6 +1,6 @@
 //! Executes reassignment plans, a few moves at a time, and plans again until no move is left.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_balance::ProposedMove;
@@ -13,6 +13,7 @@ use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::plan::{self, MovePlanner, MoveProposal};
 use super::throttle::MoveThrottle;
@@ -125,7 +126,7 @@ async fn begin(admin: &Admin<OsEnv>, round: &[&ProposedMove]) -> CommandResult<(
         }
     }
     let changed = round.iter().filter(|proposed| proposed.from != proposed.to);
-    let wanted: BTreeMap<_, _> = changed.map(|one| (partition_of(one), one.to.clone())).collect();
+    let wanted = changed.map(|one| (partition_of(one), one.to.clone())).collect_map();
     for outcome in admin.move_replicas(&wanted).await?.into_values() {
         match outcome {
             // Somebody changed the number of replicas meanwhile: the next round plans with the new number.
@@ -237,7 +238,7 @@ async fn until_done(
         // The wait goes on, because the broker may only be restarting.
         let brokers = admin.describe_brokers().await?.brokers;
         let up: BTreeSet<i32> =
-            brokers.iter().filter(|one| !one.fenced).map(|one| one.id).collect();
+            brokers.iter().filter(|one| !one.fenced).map(|one| one.id).collect_set();
         let down = awaited_brokers(mine, &up);
         for id in down.difference(&named) {
             output::eprint_line(&format!(

@@ -8,6 +8,7 @@ use ottla_client::Admin;
 use ottla_client::admin::{ClusterStatus, NodeContact, NodeStatus, health};
 use ottla_client::cluster::Topic;
 use ottla_env::os::OsEnv;
+use ottla_trees::CollectTree;
 use serde_json::json;
 
 use super::facts::{self, TopicsWithMinIsr};
@@ -42,7 +43,7 @@ pub(super) async fn may_stop(admin: &Admin<OsEnv>, flags: &MayStop) -> CommandRe
     let mut harms = Vec::from_iter(impact_on_quorum(&status, id));
     // Check the partitions only if there is an active controller. Without one, the ISRs in the metadata may be stale.
     if status.quorum.is_some() {
-        let up = BTreeSet::from_iter(facts::responsive_brokers(&status));
+        let up = facts::responsive_brokers(&status).collect_set();
         let holders = Vec::from_iter(up.get(&id).copied());
         let is_here = |topic: &Topic| topic.partitions.iter().any(|one| one.isr.contains(&id));
         harms.extend(impacts_on_partitions(

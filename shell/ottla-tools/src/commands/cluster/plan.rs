@@ -18,6 +18,7 @@ use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::messages::{DescribeLogDirsRequest, ListPartitionReassignmentsRequest};
 use ottla_protocol::private_fields::SlowBroker;
+use ottla_trees::CollectTree;
 use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, table};
@@ -77,7 +78,7 @@ impl<'a> MovePlanner<'a> {
         let brokers = planner.brokers().await?;
         admin.describe_cluster().await?;
         let notes = |loads: BTreeMap<i32, BrokerLoad>| -> BTreeMap<_, _> {
-            loads.into_iter().map(|(id, load)| (id, load.notes)).collect()
+            loads.into_iter().map(|(id, load)| (id, load.notes)).collect_map()
         };
         let earlier = notes(planner.loads(&brokers).await);
         if earlier.values().flat_map(|notes| notes.led.values()).any(|topic| topic.bytes > 0) {
@@ -251,7 +252,7 @@ fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) ->
         partitions.sort_by_key(|partition| partition.index);
         (topic.name.clone(), partitions)
     });
-    BalanceView { topics: topics.collect(), ..BalanceView::default() }
+    BalanceView { topics: topics.collect_map(), ..BalanceView::default() }
 }
 
 /// Whether the plan had to leave something out: a broker that is down, or a partition with a replica that is out of sync or damaged.
@@ -264,7 +265,7 @@ fn has_left_out(view: &BalanceView) -> bool {
 /// Marks the slow brokers. The command's own copies can fill the link of a new broker, which must still get the rest of its share. So
 /// a broker that has become slow since the first plan counts only if its disk is the cause.
 fn mark_slow(view: &mut BalanceView, slow: &[SlowBroker], at_start: &mut Option<BTreeSet<i32>>) {
-    let at_start = at_start.get_or_insert_with(|| slow.iter().map(|one| one.node_id).collect());
+    let at_start = at_start.get_or_insert_with(|| slow.iter().map(|one| one.node_id).collect_set());
     for one in slow.iter().filter(|one| one.has_slow_disk || at_start.contains(&one.node_id)) {
         view.brokers.entry(one.node_id).and_modify(|broker| broker.is_slow = true);
     }

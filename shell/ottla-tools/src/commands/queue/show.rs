@@ -1,6 +1,6 @@
 //! `ottla queue list` and `ottla queue describe`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::Args;
 use ottla_client::admin::{
@@ -11,6 +11,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::messages::DescribeGroupsRequest;
 use ottla_protocol::{ErrorCode, Str};
 use ottla_queue::QueueCounts;
+use ottla_trees::CollectTree;
 use serde_json::{Value, json};
 
 use super::super::{ClusterFlags, CommandResult, Failure, Format, consume, group, table};
@@ -49,7 +50,7 @@ pub(super) async fn list(admin: Admin<OsEnv>, flags: &ListQueues) -> CommandResu
             described => described?,
         };
         let offsets = admin.share_group_offsets(&group.group).await?;
-        let topics = Vec::from_iter(BTreeSet::from_iter(offsets.keys().map(|one| &*one.topic)));
+        let topics = Vec::from_iter(offsets.keys().map(|one| &*one.topic).collect_set());
         let members = group.members.len();
         let lag = backlog.lag();
         table.add_row([
@@ -133,7 +134,7 @@ async fn live_counts(
     group: &Str,
     offsets: &ShareOffsets,
 ) -> CommandResult<BTreeMap<TopicPartition, [u64; 3]>> {
-    let topics = Vec::from_iter(BTreeSet::from_iter(offsets.keys().map(|one| one.topic.clone())));
+    let topics = Vec::from_iter(offsets.keys().map(|one| one.topic.clone()).collect_set());
     let cluster = admin.client().metadata(Some(&topics)).await?;
     let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
     for one in offsets.keys() {
@@ -154,7 +155,7 @@ async fn live_counts(
         let answer = admin.client().retry(Target::Broker(leader), &request, |_| Ok(())).await?;
         let Some(reported) = QueueCounts::among(&answer.unknown_tagged_fields) else { continue };
         let reported =
-            BTreeMap::from_iter(reported.iter().map(|one| ((one.topic_id, one.partition), one)));
+            reported.iter().map(|one| ((one.topic_id, one.partition), one)).collect_map();
         for (id, one) in partitions {
             // A partition's leader has these counts only while the group has a share session with it.
             let counts = reported.get(&(id, one.partition));
@@ -190,7 +191,7 @@ impl QueueReport {
     /// All partitions of the queue. One that was added to its topic has no stored offset until a worker has joined.
     fn partitions(&self) -> BTreeMap<&TopicPartition, Option<&ShareGroupOffset>> {
         let surveyed = self.backlog.partitions.iter().map(|row| &row.partition);
-        self.offsets.keys().chain(surveyed).map(|one| (one, self.offsets.get(one))).collect()
+        self.offsets.keys().chain(surveyed).map(|one| (one, self.offsets.get(one))).collect_map()
     }
 
     fn members_by_partition(&self) -> BTreeMap<&TopicPartition, usize> {

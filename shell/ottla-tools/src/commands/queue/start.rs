@@ -1,12 +1,13 @@
 //! Sets the start offsets of a worker's share group, and checks whether the group has processed all records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::{Admin, Isolation, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_trees::CollectTree;
 
 use super::super::position::{self, Position};
 use super::super::{CommandResult, Failure, consume};
@@ -50,7 +51,7 @@ pub(super) async fn set_missing(
         position::find(admin, &missing, from, Isolation::ReadUncommitted, now_ms).await?;
     // Finding the offsets may have waited for leaders. Check again, so that the progress that another worker has made in the
     // meantime is not overwritten.
-    let missing = BTreeSet::from_iter(without_start(admin, group, topic).await?);
+    let missing = without_start(admin, group, topic).await?.collect_set();
     starts.retain(|one, _| missing.contains(one));
     if starts.is_empty() {
         return Ok(true);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_client::Target;
 use ottla_protocol::Str;
 use ottla_protocol::messages::ListConfigResourcesRequest;
+use ottla_trees::CollectTree;
 
 use super::{EntityChoice, KeyChanges};
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
@@ -142,7 +143,7 @@ impl ConfiguredKind {
             requests::ask(admin, Target::Any, &request, |answer| vec![(answer.error_code, None)])
                 .await?;
         let mut names: BTreeSet<Str> =
-            answer.config_resources.into_iter().map(|one| one.resource_name).collect();
+            answer.config_resources.into_iter().map(|one| one.resource_name).collect_set();
         if self.name == "group" {
             names.extend(admin.list_groups().await?.into_iter().map(|one| one.group));
         }

@@ -7,6 +7,7 @@ use ottla_client::admin::{GroupDescription, PartitionLag};
 use ottla_protocol::Str;
 use ottla_protocol::messages::ConsumerGroupDescribeRequest;
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
+use ottla_trees::CollectTree;
 
 use crate::output;
 use crate::scripts::call::{OsAdmin, ScriptCall, note, say};
@@ -119,7 +120,7 @@ fn offsets(group: &GroupDescription, lags: &[PartitionLag], is_verbose: bool) ->
 
 fn members(group: &GroupDescription, epochs: Option<&DescribedGroup>, is_verbose: bool) -> String {
     let details = epochs.map_or(&[][..], |epochs| &epochs.members);
-    let by_id: BTreeMap<_, _> = details.iter().map(|one| (&one.member_id, one)).collect();
+    let by_id = details.iter().map(|one| (&one.member_id, one)).collect_map();
     let rows = group.members.iter().map(|member| {
         let more = by_id.get(&member.member_id);
         let target = more.iter().flat_map(|one| &one.target_assignment.topic_partitions);

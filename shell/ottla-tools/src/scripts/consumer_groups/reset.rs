@@ -6,6 +6,7 @@ use ottla_client::admin::{OffsetGoal, ShareGroupOffset};
 use ottla_client::{Error, TopicPartition};
 use ottla_env::Env;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::CollectTree;
 
 use super::csv;
 use crate::position;
@@ -159,9 +160,11 @@ pub(crate) async fn plan_for(
             if own == [None, None] {
                 say!(call, "\nError: No reset plan for {} found", escape_control(group));
             }
-            own.into_iter().flatten().flatten().cloned().collect()
+            own.into_iter().flatten().flatten().cloned().collect_map()
         }
-        ResetTarget::Everywhere(goal) => partitions.into_iter().map(|one| (one, *goal)).collect(),
+        ResetTarget::Everywhere(goal) => {
+            partitions.into_iter().map(|one| (one, *goal)).collect_map()
+        }
     };
     let cluster = admin.client().cluster();
     if let Some(one) = goals.keys().find(|one| cluster.leader(&one.topic, one.partition).is_none())
@@ -189,5 +192,5 @@ pub(crate) async fn plan_for(
         // With --export, the text goes to standard error, so that standard output stays a file that --from-file can read.
         if call.flags.has("export") { note(&text) } else { call.line(&text) }
     }
-    Ok(moves.into_iter().map(|(partition, one)| (partition, one.after)).collect())
+    Ok(moves.into_iter().map(|(partition, one)| (partition, one.after)).collect_map())
 }

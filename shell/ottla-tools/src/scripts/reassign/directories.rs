@@ -1,6 +1,6 @@
 //! The data directories of replicas, and moves between them (KIP-113).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use ottla_client::{Target, TopicPartition};
 use ottla_env::Env;
@@ -9,6 +9,7 @@ use ottla_protocol::messages::AlterReplicaLogDirsRequest;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use ottla_trees::CollectTree;
 
 use super::plan::{ANY, PlannedReplicas, ReplicaPlan};
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
@@ -28,7 +29,7 @@ impl ReplicaDirectories {
     ) -> ScriptOutcome<Self> {
         let cluster = admin.client().cluster();
         let mut found = BTreeMap::new();
-        for broker in BTreeSet::from_iter(brokers.filter(|id| cluster.brokers.contains_key(id))) {
+        for broker in brokers.filter(|id| cluster.brokers.contains_key(id)).collect_set() {
             for directory in requests::log_dirs(admin, broker).await? {
                 for (partition, replica) in requests::replicas_in(&directory) {
                     found.insert(

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use super::directories;
 use super::plan::{self, PlannedReplicas, ReplicaPlan};
@@ -49,7 +50,7 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
         .keys()
         .cloned()
         .zip(spread(&brokers, &factors).into_iter().map(PlannedReplicas::on))
-        .collect();
+        .collect_map();
     say!(call, "Current partition replica assignment\n{}\n", plan::json(&current));
     say!(call, "Proposed partition reassignment configuration\n{}", plan::json(&proposed));
     Ok(())

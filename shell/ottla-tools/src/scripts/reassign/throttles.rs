@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client::TopicPartition;
 use ottla_client::admin::{Reassignment, ThrottledMoves};
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use super::plan::{self, ReplicaPlan};
 use super::plural;
@@ -48,7 +49,7 @@ pub(super) async fn set(
         say!(call, "The inter-broker throttle limit was set to {rate} B/s");
     }
     if let Some(rate) = between_directories {
-        let brokers = plan::directory_moves(plan).iter().map(|one| one.1).collect();
+        let brokers = plan::directory_moves(plan).iter().map(|one| one.1).collect_set();
         warn(admin.throttle_directories(&brokers, rate).await?);
         say!(call, "The replica-alter-dir throttle limit was set to {rate} B/s");
     }
@@ -59,7 +60,7 @@ pub(super) async fn clear(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan
     if call.flags.has("preserve-throttles") {
         return Ok(());
     }
-    let mut brokers: BTreeSet<i32> = admin.client().cluster().brokers.keys().copied().collect();
+    let mut brokers: BTreeSet<i32> = admin.client().cluster().brokers.keys().copied().collect_set();
     brokers.extend(plan.values().flat_map(|one| &one.brokers));
     say!(
         call,
@@ -67,7 +68,7 @@ pub(super) async fn clear(call: &ScriptCall, admin: &OsAdmin, plan: &ReplicaPlan
         plural(brokers.len()),
         joined(&brokers, ",")
     );
-    let topics: BTreeSet<Str> = plan.keys().map(|one| one.topic.clone()).collect();
+    let topics: BTreeSet<Str> = plan.keys().map(|one| one.topic.clone()).collect_set();
     say!(
         call,
         "Clearing topic-level throttles on topic{} {}",

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_client::OffsetSpec;
 use ottla_client::admin::{StreamsGroupDescription, StreamsTasks};
 use ottla_protocol::Str;
+use ottla_trees::CollectTree;
 
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::{ScriptError, ScriptOutcome};
@@ -51,7 +52,7 @@ async fn offsets(
     is_verbose: bool,
 ) -> ScriptOutcome<String> {
     let read = group.members.iter().flat_map(|one| &one.member.assignment);
-    let partitions = Vec::from_iter(read.cloned().collect::<BTreeSet<_>>());
+    let partitions = Vec::from_iter(read.cloned().collect_set());
     let committed = admin.group_offsets(&group.group).await?;
     let starts = requests::offsets(admin, &partitions, OffsetSpec::Earliest).await?;
     let ends = requests::offsets(admin, &partitions, OffsetSpec::Latest).await?;

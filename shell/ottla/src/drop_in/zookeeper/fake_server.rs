@@ -12,6 +12,7 @@ use ottla_config::{HostPort, Layers};
 use ottla_env::os::{self, OsEnv, OsListener, OsStream};
 use ottla_env::{Env, Listener};
 use ottla_tools::output::announce;
+use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
@@ -95,7 +96,7 @@ fn ensemble(listed: &str) -> BTreeMap<u32, HostPort> {
         let mut parts = address.split(':');
         Some((id?, HostPort { host: parts.next()?.to_owned(), port: parts.next()?.parse().ok()? }))
     };
-    entries.zip(1..).filter_map(server).collect()
+    entries.zip(1..).filter_map(server).collect_map()
 }
 
 async fn listen(env: &OsEnv, host: Option<&str>, port: u16) -> Result<OsListener, String> {

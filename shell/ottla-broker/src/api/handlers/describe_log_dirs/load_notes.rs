@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ottla_balance::{LedTopic, LoadNotes};
 use ottla_env::Env;
 use ottla_replica_manager::HostedTopic;
+use ottla_trees::CollectTree;
 
 use crate::node::Node;
 use crate::size_settings::SizeSettings;
@@ -21,7 +22,7 @@ pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNo
         let bytes = topic.meters.bytes_in.get() + topic.meters.bytes_out.get();
         let led = topic.partitions().filter(|partition| partition.is_leader());
         let ends: BTreeMap<i32, i64> =
-            led.map(|one| (one.index(), one.log.offsets().log_end)).collect();
+            led.map(|one| (one.index(), one.log.offsets().log_end)).collect_map();
         (!ends.is_empty()).then(|| (topic.name.to_string(), LedTopic { bytes, ends }))
     });
     let growth = dirs.iter().map(|dir| (dir.path().display().to_string(), dir.wal_growth_bytes()));
@@ -33,8 +34,8 @@ pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNo
     LoadNotes {
         clock_ms: node.env.now().as_millis(),
         damaged,
-        led: led.collect(),
-        wal_growth_bytes: growth.collect(),
-        size_settings: checksums.collect(),
+        led: led.collect_map(),
+        wal_growth_bytes: growth.collect_map(),
+        size_settings: checksums.collect_map(),
     }
 }

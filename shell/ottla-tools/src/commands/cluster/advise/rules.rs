@@ -9,6 +9,7 @@ use ottla_config::{
     HostPort, Layers, OverriddenSetting, SecurityProtocol, http_addresses, is_loopback, list,
 };
 use ottla_protocol::acl::GROUP_PREFIX;
+use ottla_trees::CollectTree;
 
 use super::facts::TopicsWithMinIsr;
 
@@ -59,7 +60,9 @@ pub(super) fn of_groups(
     let risks = [
         SetupRisk {
             risk: "ACLs deny groups of users, and stop nobody, because groups only grant",
-            places: BTreeSet::from_iter(denials.map(|acl| acl.principal.to_string()))
+            places: denials
+                .map(|acl| acl.principal.to_string())
+                .collect_set()
                 .into_iter()
                 .collect(),
             fix: "deny the users, then `ottla acl delete GROUP --members --deny`".to_owned(),
@@ -83,10 +86,10 @@ fn of_stored_values(nodes: &AdvisedNodes) -> SetupRisk {
         let OverriddenSetting { own, stored_key, stored_value, .. } = one;
         format!("{stored_key}={stored_value} (not {}={})", own.key, own.value)
     });
-    let advice = BTreeSet::from_iter(overridden().map(OverriddenSetting::advice));
+    let advice = overridden().map(OverriddenSetting::advice).collect_set();
     SetupRisk {
         risk: "values that the cluster stores override the settings of nodes",
-        places: BTreeSet::from_iter(places).into_iter().collect(),
+        places: places.collect_set().into_iter().collect(),
         fix: Vec::from_iter(advice).join(";\n  "),
     }
 }
@@ -149,7 +152,7 @@ fn of_racks(nodes: &AdvisedNodes, topics: &TopicsWithMinIsr) -> [SetupRisk; 2] {
         }
         _ => false,
     };
-    let racks: BTreeSet<&String> = nodes.keys().filter_map(rack_of).collect();
+    let racks: BTreeSet<&String> = nodes.keys().filter_map(rack_of).collect_set();
     let first = if racks.len() < 2 { "run brokers in other racks, then " } else { "" };
     let voters = nodes_with(nodes, |node| node.is_voter).len();
     let of_rack = |rack: &&String| {

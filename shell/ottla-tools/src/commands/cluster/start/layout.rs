@@ -8,6 +8,7 @@ use ottla_config::{HostPort, Layers, http_addresses, is_wildcard};
 use ottla_env::os::OsEnv;
 use ottla_env::{Disk, Env, Listener};
 use ottla_protocol::Uuid;
+use ottla_trees::CollectTree;
 
 use super::{CommandResult, Failure, StartFlags};
 use crate::output;
@@ -101,7 +102,8 @@ impl Layout {
             files.push((id, NodeFile::read(env, path)?));
         }
         // The nodes do not listen yet, so the ports in their settings look free.
-        let mut taken: BTreeSet<u16> = files.iter().flat_map(|(_, file)| file.ports()).collect();
+        let mut taken: BTreeSet<u16> =
+            files.iter().flat_map(|(_, file)| file.ports()).collect_set();
         for (id, mut file) in files {
             let address = file.client_address()?;
             if !file.settings.is_set(HTTP_KEY) {

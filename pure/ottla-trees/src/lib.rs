@@ -1,0 +1,33 @@
+//! Collects into B-trees by insertion.
+//!
+//! `collect` and `from_iter` first sort the items, and the compiler generates that sort again for each place that calls them: several
+//! kilobytes of code each time (ADR 31). They still suit a large tree on a hot path, because they are faster and fill its nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub trait CollectTree: IntoIterator + Sized {
+    /// Of several values for one key, the last one stays.
+    fn collect_map<K: Ord, V>(self) -> BTreeMap<K, V>
+    where
+        Self: IntoIterator<Item = (K, V)>,
+    {
+        let mut map = BTreeMap::new();
+        for (key, value) in self {
+            map.insert(key, value);
+        }
+        map
+    }
+
+    fn collect_set(self) -> BTreeSet<Self::Item>
+    where
+        Self::Item: Ord,
+    {
+        let mut set = BTreeSet::new();
+        for item in self {
+            set.insert(item);
+        }
+        set
+    }
+}
+
+impl<I: IntoIterator> CollectTree for I {}
