@@ -47,9 +47,6 @@ pub struct PartitionCursor {
 pub struct CursorOptions {
     /// Whether the reader answers [`CursorStep::FindTime`].
     pub compares_time: bool,
-    /// Whether a leader's word that its log is shorter needs no batch to confirm it. This is for a reader to which a false alarm does
-    /// less harm than a truncation that compaction hides.
-    pub believes_leader: bool,
     /// A divergence is reported once the leader has shown it for this long.
     pub doubt_ms: i64,
     /// The same for a leader whose epoch is older than the position's. A leader that has been replaced has a short log too, until
@@ -66,6 +63,7 @@ enum CursorState {
     Confirming {
         probe: i64,
         divergence: i64,
+        is_shorter: bool,
         leader_epoch: i32,
     },
     ComparingRecord(i64, Fingerprint),
@@ -115,6 +113,12 @@ pub enum CursorEvent {
     /// The log no longer has these offsets, which begin at the position.
     Gap(Range<i64>),
     Divergence(Divergence),
+    /// The leader says that the logs differ from this offset on, but compaction has removed each batch that could confirm or refute
+    /// that. The cursor goes on at its position. `is_shorter` is false if the leader merely lacks the position's epoch.
+    Unproven {
+        from: i64,
+        is_shorter: bool,
+    },
     /// The leader has answered with an error other than OFFSET_OUT_OF_RANGE.
     Rejected(ErrorCode),
     /// The batch that a check needs is damaged.
@@ -168,10 +172,11 @@ impl PartitionCursor {
         self.doubted_since_ms.is_some() || matches!(self.state, CursorState::Confirming { .. })
     }
 
-    /// False if the answer to the next fetch only has to confirm the epoch, because the comparison of a record follows.
-    pub fn needs_batches(&self) -> bool {
-        self.state != CursorState::CheckingEpoch
-            || self.position.last_record.is_none_or(|(offset, _)| offset < self.log_start_offset)
+    /// Goes on with the comparison of the last record, which the log must not have deleted. It saves a request.
+    pub fn skip_epoch_check(&mut self) {
+        if self.state == CursorState::CheckingEpoch {
+            self.pass_epoch_check();
+        }
     }
 
     /// Begins the checks again. Call it whenever the log may have been replaced: after an error, or on a new connection.
@@ -311,17 +316,15 @@ impl PartitionCursor {
 
     /// Ends a check that waits for a batch, if compaction may have removed it. Call it if the log ends at the position, and a
     /// response was empty without a size limit being the cause.
-    pub fn skip_comparison(&mut self, leader: LeaderView) {
-        if self.is_compacted != Some(true) {
-            return;
-        }
-        match self.state_for(leader.epoch) {
-            CursorState::Confirming { probe, divergence, .. } => {
-                drop(self.probe_lower(probe, divergence, leader))
+    pub fn skip_comparison(&mut self, leader: LeaderView) -> CursorEvent {
+        if self.is_compacted == Some(true) {
+            match self.state_for(leader.epoch) {
+                CursorState::Confirming { .. } => return self.probe_lower(leader),
+                CursorState::ComparingRecord(..) => self.set_verified(),
+                _ => {}
             }
-            CursorState::ComparingRecord(..) => self.set_verified(),
-            _ => {}
         }
+        CursorEvent::Checking
     }
 
     /// Moves up to `offset`, which is within this batch or its end.
@@ -384,7 +387,7 @@ impl PartitionCursor {
     ) -> CursorEvent {
         let own = self.position;
         let divergence = self.last_common(epoch, end_offset);
-        let is_short = end_offset < own.offset;
+        let is_shorter = end_offset < own.offset;
         let probe =
             if epoch < own.epoch { own.epoch_start } else { own.epoch_start.max(end_offset) };
         let probe = probe.max(self.log_start_offset);
@@ -392,13 +395,14 @@ impl PartitionCursor {
         let has_no_witness = leader.epoch == own.epoch
             || (0..=probe).contains(&high_watermark)
             || probe >= own.offset;
-        if is_short && (has_no_witness || self.options.believes_leader) {
+        if is_shorter && has_no_witness {
             return self.diverge(divergence, leader);
         }
         if probe >= own.offset {
             return self.excuse(leader);
         }
-        self.state = CursorState::Confirming { probe, divergence, leader_epoch: leader.epoch };
+        self.state =
+            CursorState::Confirming { probe, divergence, is_shorter, leader_epoch: leader.epoch };
         CursorEvent::Checking
     }
 
@@ -415,7 +419,7 @@ impl PartitionCursor {
             Some(FetchedBatch::Batch { header, .. })
                 if header.base_offset >= self.position.offset =>
             {
-                self.probe_lower(probe, divergence, leader)
+                self.probe_lower(leader)
             }
             Some(FetchedBatch::Batch { header, .. })
                 if header.partition_leader_epoch == self.position.epoch =>
@@ -427,14 +431,17 @@ impl PartitionCursor {
     }
 
     /// Compaction has removed all batches from the probe to the position. One between the divergence and the probe would still be proof.
-    fn probe_lower(&mut self, probe: i64, divergence: i64, leader: LeaderView) -> CursorEvent {
-        let lowest = divergence.max(self.log_start_offset);
-        if probe <= lowest {
-            return self.excuse(leader);
+    fn probe_lower(&mut self, leader: LeaderView) -> CursorEvent {
+        let CursorState::Confirming { probe, divergence, is_shorter, .. } = &mut self.state else {
+            unreachable!("only a confirmation has a probe")
+        };
+        let lowest = self.log_start_offset.max(*divergence);
+        if std::mem::replace(probe, lowest) > lowest {
+            return CursorEvent::Checking;
         }
-        self.state =
-            CursorState::Confirming { probe: lowest, divergence, leader_epoch: leader.epoch };
-        CursorEvent::Checking
+        let event = CursorEvent::Unproven { from: lowest, is_shorter: *is_shorter };
+        self.excuse(leader);
+        if lowest < self.position.offset { event } else { CursorEvent::Checking }
     }
 
     fn compare_record(

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use ottla_archive::chain::{ChainBreak, InheritedSetting, TopicChain};
 use ottla_archive::names;
 use ottla_archive::pack::OpenPack;
-use ottla_client::cursor::{CursorEvent, CursorOptions};
+use ottla_client::cursor::{CursorEvent, LogPosition};
 use ottla_client::partition_reader::{PartitionReader, ReadLimits, ReadStep};
 use ottla_client::{Client, Isolation};
 use ottla_env::Env;
@@ -47,8 +47,8 @@ pub(crate) struct TopicCopy {
     open: OpenPack,
     /// Whether a listing has confirmed that the store has no pack with the chain's next number or a higher one.
     pub(crate) is_listed: bool,
-    /// The readers of the partitions that were fetched since the last restore point. A new one compares the log with the copy.
-    pub(crate) readers: BTreeMap<usize, PartitionReader>,
+    /// The leader epoch in which each partition was compared with its copy, since the last restore point.
+    pub(crate) compared: BTreeMap<usize, i32>,
     pub(crate) is_compacted: bool,
     /// Whether this process has passed offsets without records in the topic.
     pub(crate) has_holes: bool,
@@ -85,7 +85,7 @@ impl TopicCopy {
             chain,
             open: OpenPack::default(),
             is_listed: false,
-            readers: BTreeMap::new(),
+            compared: BTreeMap::new(),
             is_compacted: false,
             has_holes: false,
             inherited: Vec::new(),
@@ -178,7 +178,7 @@ impl<E: Env> PackCopier<E> {
             let mut calls = Vec::new();
             for queue in &mut queues {
                 let next = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE));
-                let readers = next.map(|place| (self.take_reader(&place), place)).collect();
+                let readers = next.map(|place| (self.reader(&place), place)).collect();
                 calls.push(read(self.client.clone(), readers, max_bytes));
             }
             let answers = join_all(calls).await;
@@ -235,16 +235,17 @@ impl<E: Env> PackCopier<E> {
         self.topics[&place.topic_id].chain.partitions[place.index].end
     }
 
-    fn take_reader(&mut self, place: &SourcePlace) -> PartitionReader {
-        let topic = self.topics.get_mut(&place.topic_id).expect("every place has its chain");
+    /// Each fetch has a new reader, because the chain also moves without one. The comparison is part of the first fetch, so that
+    /// it costs no request, and an attempt that fails later does not repeat it.
+    fn reader(&self, place: &SourcePlace) -> PartitionReader {
+        let topic = &self.topics[&place.topic_id];
         let copy = &topic.chain.partitions[place.index];
-        // The chain also moves without a fetch: it adopts packs, follows the log start offset, and begins anew.
-        let is_current = |reader: &PartitionReader| {
-            reader.leader_epoch == place.leader_epoch
-                && *reader.cursor.position() == source::position_after(copy)
-        };
-        let earlier = topic.readers.remove(&place.index).filter(is_current);
-        earlier.unwrap_or_else(|| place.reader(copy, CursorOptions::default()))
+        let compares =
+            copy.start < copy.end && topic.compared.get(&place.index) != Some(&place.leader_epoch);
+        let last_record = if compares { source::position_after(copy).last_record } else { None };
+        let mut reader = place.reader(LogPosition { last_record, ..LogPosition::at(copy.end) });
+        reader.cursor.skip_epoch_check();
+        reader
     }
 
     async fn take(
@@ -256,20 +257,22 @@ impl<E: Env> PackCopier<E> {
     ) -> BackupResult<TakenAnswer> {
         let now_ms = self.client.env().wall_ms();
         let topic = self.topics.get_mut(&place.topic_id).expect("every place has its chain");
-        let reader = topic.readers.entry(place.index).insert_entry(reader).into_mut();
         let partition = &topic.chain.partitions[place.index];
+        let mut has_compared = false;
         let sifted = match step.event {
-            CursorEvent::Batches(batches) => {
-                partition.sift(place.index, &batches.into_bytes(), goal)
-            }
-            CursorEvent::Checking => Ok(None),
-            CursorEvent::Divergence(_) => Err(ChainBreak::Diverged),
-            CursorEvent::Damaged(error) => Err(ChainBreak::Unreadable(error)),
             CursorEvent::Rejected(code) => return Err(reader.failure(code, None).into()),
             // The next attempt finds the offsets of the log again.
-            CursorEvent::Gap(_) | CursorEvent::Doubt => {
+            _ if step.ends.is_none() => {
                 return Err(reader.failure(ErrorCode::OffsetOutOfRange, None).into());
             }
+            CursorEvent::Batches(batches) => {
+                let epoch = place.leader_epoch;
+                has_compared = topic.compared.insert(place.index, epoch) != Some(epoch);
+                partition.sift(place.index, &batches.into_bytes(), goal)
+            }
+            CursorEvent::Divergence(_) => Err(ChainBreak::Diverged),
+            CursorEvent::Damaged(error) => Err(ChainBreak::Unreadable(error)),
+            _ => Ok(None),
         };
         let fresh = match sifted {
             Ok(fresh) => fresh,
@@ -282,7 +285,7 @@ impl<E: Env> PackCopier<E> {
             }
         };
         let Some(fresh) = fresh else {
-            return Ok(if step.has_checked { TakenAnswer::Progress } else { TakenAnswer::Nothing });
+            return Ok(if has_compared { TakenAnswer::Progress } else { TakenAnswer::Nothing });
         };
         if fresh.has_holes && topic.tombstones_until_ms.is_some_and(|until_ms| now_ms >= until_ms) {
             // Ask after the fetch, so that the answer covers all that the cleaner had removed by then. In a new leader epoch the log
@@ -312,7 +315,6 @@ impl<E: Env> PackCopier<E> {
         self.open_bytes += fresh.bytes.len();
         topic.has_holes |= fresh.has_holes;
         topic.chain.extend(&fresh.span);
-        reader.cursor.advance_to(source::position_after(&topic.chain.partitions[place.index]));
         topic.open.push(fresh.span, fresh.max_timestamp, &fresh.bytes);
         let has_grown = step.ends.is_some_and(|ends| ends.high_watermark > goal);
         if fresh.has_holes && kind == CopyGoal::Cut && has_grown {

@@ -11,7 +11,7 @@ use ottla_archive::chain::{PartitionChain, TopicChain};
 use ottla_archive::pins::RecordLoss;
 use ottla_archive::point::BackupPoint;
 use ottla_client::Client;
-use ottla_client::cursor::CursorOptions;
+use ottla_client::cursor::CursorEvent;
 use ottla_env::Env;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::batches;
@@ -123,11 +123,11 @@ async fn is_replaced<E: Env>(
     old: &PartitionChain,
     is_compacted: bool,
 ) -> BackupResult<bool> {
-    // The cleaner may have removed the records at that offset, but the leader epochs still show a truncation.
-    let options = CursorOptions { believes_leader: is_compacted, ..CursorOptions::default() };
-    let mut reader = place.reader(old, options);
+    let mut reader = place.reader(source::position_after(old));
     reader.cursor.set_compacted(is_compacted);
-    Ok(client.has_diverged(place.leader, reader).await?)
+    // The cleaner may have removed the records at that offset, but the leader epochs still show a truncation.
+    let event = client.check_position(place.leader, reader).await?;
+    Ok(matches!(event, CursorEvent::Divergence(_) | CursorEvent::Unproven { is_shorter: true, .. }))
 }
 
 /// Says what an operator can do about a loss.

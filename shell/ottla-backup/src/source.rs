@@ -118,10 +118,9 @@ impl SourcePlace {
         (self.topic_id, self.index)
     }
 
-    /// A reader that goes on after the last batch of a copy.
-    pub(crate) fn reader(&self, copy: &PartitionChain, options: CursorOptions) -> PartitionReader {
+    pub(crate) fn reader(&self, position: LogPosition) -> PartitionReader {
         let partition = TopicPartition::new(self.topic.clone(), self.index as i32);
-        let cursor = PartitionCursor::new(position_after(copy), options);
+        let cursor = PartitionCursor::new(position, CursorOptions::default());
         PartitionReader::new(partition, self.topic_id, self.leader_epoch, cursor)
     }
 

@@ -330,7 +330,7 @@ impl<E: Env> BackupWriter<E> {
         let fault = lack.or(expired.err().map(|error| error.to_string()));
         let head = point.head.clone();
         session.copier.topics.retain(|id, _| point.topic_by_id(*id).is_some());
-        session.copier.topics.values_mut().for_each(|topic| topic.readers.clear());
+        session.copier.topics.values_mut().for_each(|topic| topic.compared.clear());
         (session.last_number, session.newest) = (head.number, Some(point));
         Ok(CreatedPoint { head, pause, fault })
     }

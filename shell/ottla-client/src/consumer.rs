@@ -153,6 +153,8 @@ pub struct Consumer<E: Env> {
     next_commit: MonoTime,
     /// Partition at which the last poll stopped. The next poll begins after it, so that every partition gets its turn.
     last_partition: Option<TopicPartition>,
+    /// Whether a batch must confirm a divergence. Without one, the consumer then only warns.
+    needs_proof: bool,
 }
 
 impl<E: Env> Consumer<E> {
@@ -172,6 +174,7 @@ impl<E: Env> Consumer<E> {
             answer_sender,
             wake: Arc::new(Notify::new()),
             last_partition: None,
+            needs_proof: true,
         }
     }
 
@@ -281,7 +284,8 @@ impl<E: Env> Consumer<E> {
         Ok(())
     }
 
-    /// Continues at a result of [`Consumer::log_position`].
+    /// Continues at a result of [`Consumer::log_position`]. From then on, the consumer also takes a divergence for real that compaction
+    /// has left without proof.
     ///
     /// # Errors
     /// If the partition is not assigned.
@@ -292,6 +296,7 @@ impl<E: Env> Consumer<E> {
         position: LogPosition,
     ) -> Result<()> {
         self.state_of(partition)?.seek(position);
+        self.needs_proof = false;
         Ok(())
     }
 

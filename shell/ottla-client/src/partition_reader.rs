@@ -90,7 +90,7 @@ impl PartitionReader {
             topic_id: self.topic_id,
             leader_epoch: self.leader_epoch,
             point,
-            max_bytes: if self.cursor.needs_batches() { max_bytes } else { 1 },
+            max_bytes,
         })
     }
 }
@@ -126,23 +126,28 @@ impl<E: Env> Client<E> {
         steps.inspect_err(|_| readers.iter_mut().for_each(|reader| reader.reconnect()))
     }
 
-    /// Whether the leader's log lacks records below the reader's position. Records that retention has removed do not count.
+    /// Takes a reader through its checks. Returns the event that has ended them.
     ///
     /// # Errors
     /// If the leader does not tell.
     #[doc(hidden)]
-    pub async fn has_diverged(&self, leader: i32, mut reader: PartitionReader) -> Result<bool> {
+    pub async fn check_position(
+        &self,
+        leader: i32,
+        mut reader: PartitionReader,
+    ) -> Result<CursorEvent> {
         for _ in 0..CHECK_STEPS_MAX {
             let step = self.read_from(leader, &mut [&mut reader], CHECK_LIMITS).await?.remove(0);
             match step.event {
-                CursorEvent::Divergence(_) => return Ok(true),
                 CursorEvent::Rejected(code) => return Err(reader.failure(code, None)),
                 CursorEvent::Damaged(error) => {
                     let cause = error.to_string();
                     return Err(reader.failure(ErrorCode::CorruptMessage, Some(&cause)));
                 }
-                CursorEvent::Gap(_) => return Ok(false),
-                _ if reader.cursor.is_verified() => return Ok(false),
+                CursorEvent::Gap(_) | CursorEvent::Divergence(_) | CursorEvent::Unproven { .. } => {
+                    return Ok(step.event);
+                }
+                _ if reader.cursor.is_verified() => return Ok(step.event),
                 CursorEvent::Checking if step.has_checked => {}
                 // For example, a leader answers without records while it loads them from the tier.
                 _ => self.env().sleep(CHECK_PAUSE).await,
@@ -216,8 +221,10 @@ impl<E: Env> Client<E> {
                 step.event = CursorEvent::Rejected(ErrorCode::LeaderNotAvailable);
                 continue;
             };
+            // A check goes on over a new connection. Under a quota, each fetch may outlast a SASL session.
             if reader.session.as_ref().is_some_and(|(earlier, epoch)| {
-                !earlier.ptr_eq(&connection) || *epoch != reader.leader_epoch
+                reader.cursor.is_verified() && !earlier.ptr_eq(&connection)
+                    || *epoch != reader.leader_epoch
             }) {
                 reader.reconnect();
                 step.was_checking = true;
@@ -241,8 +248,12 @@ impl<E: Env> Client<E> {
                 Isolation::ReadCommitted => answer.last_stable_offset,
                 Isolation::ReadUncommitted => answer.high_watermark,
             };
-            if is_empty && is_same_step(reader) && end == reader.cursor.position().offset {
-                reader.cursor.skip_comparison(view);
+            if is_empty
+                && matches!(step.event, CursorEvent::Checking)
+                && is_same_step(reader)
+                && end == reader.cursor.position().offset
+            {
+                step.event = reader.cursor.skip_comparison(view);
             }
             step.has_checked =
                 if reader.cursor.is_verified() { step.was_checking } else { !is_same_step(reader) };

@@ -202,9 +202,5 @@ impl BatchReader<'_> {
 }
 
 /// A table stops only if the cluster contradicts it for a while.
-const CURSOR_OPTIONS: CursorOptions = CursorOptions {
-    compares_time: false,
-    believes_leader: false,
-    doubt_ms: 3_000,
-    old_leader_doubt_ms: 30_000,
-};
+const CURSOR_OPTIONS: CursorOptions =
+    CursorOptions { compares_time: false, doubt_ms: 3_000, old_leader_doubt_ms: 30_000 };

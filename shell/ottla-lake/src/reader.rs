@@ -157,8 +157,10 @@ impl<'a, E: Env> TopicReader<'a, E> {
 
     fn react_to_all(&mut self, steps: Vec<(usize, ReadStep)>, bytes_max: usize) -> LakeResult {
         for (index, ReadStep { event, .. }) in &steps {
-            self.partitions[*index].is_available =
-                matches!(event, CursorEvent::Batches(_) | CursorEvent::Checking);
+            self.partitions[*index].is_available = matches!(
+                event,
+                CursorEvent::Batches(_) | CursorEvent::Checking | CursorEvent::Unproven { .. }
+            );
         }
         self.partitions
             .iter_mut()
@@ -177,6 +179,12 @@ impl<'a, E: Env> TopicReader<'a, E> {
             || format!("{partition} lacks records below offset {offset} that the table has");
         let damage = match event {
             CursorEvent::Checking => None,
+            CursorEvent::Unproven { .. } => {
+                tracing::warn!(
+                    "{partition} lacks the leader epoch of its table, as after compaction and a move, or after a restore"
+                );
+                None
+            }
             // This may be a copy of the table's cluster, with other records, and without some that the original still has.
             CursorEvent::Batches(_) | CursorEvent::Gap(_) if self.is_in_doubt() => None,
             CursorEvent::Batches(batches) => {

@@ -147,7 +147,7 @@ impl SourceCursor {
         let offset = position.offset;
         let unreadable = |error| Some(format!("cannot read {source} at offset {offset}: {error}"));
         let fault = match event {
-            CursorEvent::Checking => return None,
+            CursorEvent::Checking | CursorEvent::Unproven { is_shorter: false, .. } => return None,
             CursorEvent::Doubt => None,
             CursorEvent::Damaged(error) => unreadable(error),
             CursorEvent::Rejected(code) => {
@@ -164,7 +164,9 @@ impl SourceCursor {
                 context.progress.lock().note_loss(&self.route, (offset, gap.end), context.now());
                 return self.jump(gap.end);
             }
-            CursorEvent::Divergence(Divergence::From(common) | Divergence::OtherRecord(common)) => {
+            CursorEvent::Unproven { from: common, is_shorter: true }
+            | CursorEvent::Divergence(Divergence::From(common) | Divergence::OtherRecord(common)) =>
+            {
                 context.progress.lock().note_truncation(&self.route, offset, common);
                 return self.jump(common);
             }
@@ -292,11 +294,7 @@ const REST: Duration = Duration::from_millis(500);
 const TRICKLE_BYTES: usize = 8 << 10;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(20);
 /// A deposed leader is fenced long before a minute is over.
-const CURSOR_OPTIONS: CursorOptions = CursorOptions {
-    compares_time: true,
-    believes_leader: false,
-    doubt_ms: 0,
-    old_leader_doubt_ms: 60_000,
-};
+const CURSOR_OPTIONS: CursorOptions =
+    CursorOptions { compares_time: true, doubt_ms: 0, old_leader_doubt_ms: 60_000 };
 /// A partition that has got no record for this long is not being restored.
 const RESTORE_PAUSE_MAX: Duration = Duration::from_secs(30);

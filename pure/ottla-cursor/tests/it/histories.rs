@@ -88,12 +88,8 @@ impl History {
 }
 
 const SEEDS: u64 = 1000;
-const WITH_TIME: CursorOptions = CursorOptions {
-    compares_time: true,
-    believes_leader: false,
-    doubt_ms: 0,
-    old_leader_doubt_ms: 30_000,
-};
+const WITH_TIME: CursorOptions =
+    CursorOptions { compares_time: true, doubt_ms: 0, old_leader_doubt_ms: 30_000 };
 
 #[test]
 fn compaction_retention_and_new_replicas_are_no_divergence() {
@@ -229,19 +225,16 @@ fn without_compaction_a_divergence_below_the_log_start_is_reported() {
 }
 
 #[test]
-fn a_truncation_that_compaction_hides_is_reported_only_if_the_leader_is_believed() {
-    for believes_leader in [false, true] {
-        let mut history = History::new(1, CursorOptions { believes_leader, ..Default::default() });
-        (0..2).for_each(|_| history.append(2, BatchKind::Plain));
-        history.reader.catch_up(&history.log);
-        history.log.truncate(1);
-        history.elect();
-        (0..2).for_each(|_| history.append(2, BatchKind::Plain));
-        history.log.batches.remove(1);
-        history.finish(1, believes_leader);
-        let expected = Vec::from_iter(believes_leader.then_some(Divergence::From(2)));
-        assert_eq!(history.reader.divergences, expected);
-    }
+fn a_truncation_that_compaction_hides_is_reported_as_unproven() {
+    let mut history = History::new(1, CursorOptions::default());
+    (0..2).for_each(|_| history.append(2, BatchKind::Plain));
+    history.reader.catch_up(&history.log);
+    history.log.truncate(1);
+    history.elect();
+    (0..2).for_each(|_| history.append(2, BatchKind::Plain));
+    history.log.batches.remove(1);
+    history.finish(1, false);
+    assert_eq!((history.reader.divergences, history.reader.unproven), (vec![], vec![(2, true)]));
 }
 
 #[test]

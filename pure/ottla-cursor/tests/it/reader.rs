@@ -16,6 +16,7 @@ pub(crate) struct ModelReader {
     /// The id of the committed record at each offset.
     pub(crate) records: BTreeMap<i64, i64>,
     pub(crate) divergences: Vec<Divergence>,
+    pub(crate) unproven: Vec<(i64, bool)>,
     pub(crate) now_ms: i64,
 }
 
@@ -39,6 +40,7 @@ impl ModelReader {
             fingerprints: Fingerprints::None,
             records: BTreeMap::new(),
             divergences: Vec::new(),
+            unproven: Vec::new(),
             now_ms: 0,
         }
     }
@@ -78,6 +80,12 @@ impl ModelReader {
                 self.records.split_off(&common);
                 self.divergences.push(divergence);
                 self.cursor.move_to(common);
+            }
+            CursorEvent::Unproven { from, is_shorter } => {
+                assert!(
+                    !log.batches.iter().any(|batch| batch.last >= from && batch.first < offset)
+                );
+                self.unproven.push((from, is_shorter));
             }
             CursorEvent::Checking | CursorEvent::Doubt => {}
             other => panic!("{other:?}"),

@@ -103,9 +103,5 @@ impl AssignedPartition {
 }
 
 /// The cluster fences a leader that has been replaced after 9 s by default.
-const CURSOR_OPTIONS: CursorOptions = CursorOptions {
-    compares_time: false,
-    believes_leader: false,
-    doubt_ms: 0,
-    old_leader_doubt_ms: 30_000,
-};
+const CURSOR_OPTIONS: CursorOptions =
+    CursorOptions { compares_time: false, doubt_ms: 0, old_leader_doubt_ms: 30_000 };

@@ -232,7 +232,17 @@ impl<E: Env> Consumer<E> {
                     self.client.env().now() + self.client.options().retry_backoff_max;
             }
             CursorEvent::Gap(_) => return self.reset(partition, self.options.reset, OUT_OF_RANGE),
-            CursorEvent::Divergence(Divergence::From(common) | Divergence::OtherRecord(common)) => {
+            CursorEvent::Unproven { from, is_shorter } if self.needs_proof => {
+                if is_shorter {
+                    tracing::warn!(
+                        "{partition} may have lost the records at offsets {from} to {}: compaction has removed the proof",
+                        offset - 1
+                    );
+                }
+            }
+            CursorEvent::Unproven { from: common, .. }
+            | CursorEvent::Divergence(Divergence::From(common) | Divergence::OtherRecord(common)) =>
+            {
                 let cause = format!(
                     "its log was truncated, as by an unclean election or a restore, and no longer has the records at offsets {common} to {}",
                     offset - 1

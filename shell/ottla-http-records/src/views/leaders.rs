@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use ottla_broker::callers::HttpCaller;
-use ottla_client::cursor::{CursorOptions, LogPosition, PartitionCursor};
+use ottla_client::cursor::{CursorEvent, CursorOptions, LogPosition, PartitionCursor};
 use ottla_client::offsets::FoundOffset;
 use ottla_client::partition_reader::PartitionReader;
 use ottla_client::{Admin, Isolation, OffsetSpec, TopicPartition};
@@ -221,13 +221,11 @@ impl LeaderWatch<'_> {
             )));
         }
         let leader = self.leader_of(partition.partition).unwrap_or(-1);
-        let mut cursor = PartitionCursor::new(
-            own.position,
-            CursorOptions { believes_leader: true, ..CursorOptions::default() },
-        );
+        let mut cursor = PartitionCursor::new(own.position, CursorOptions::default());
         cursor.set_compacted(true);
         let reader = PartitionReader::new(partition.clone(), self.view.topic.id, new_epoch, cursor);
-        if self.admin.client().has_diverged(leader, reader).await? {
+        let event = self.admin.client().check_position(leader, reader).await?;
+        if matches!(event, CursorEvent::Divergence(_) | CursorEvent::Unproven { .. }) {
             let cause = format!("the new leader of {partition} may lack records");
             return Err(RoundFailure::Interrupted(Interruption::Reload(cause)));
         }
