@@ -143,6 +143,19 @@ def login_file(folder: Path) -> Path:
     return path
 
 
+def short_sessions(folder: Path) -> None:
+    """The quota makes each fetch outlast a SASL session, so that no two fetches share a connection."""
+    listeners = {"listeners": "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms": "SCRAM-SHA-512"}
+    with Node(folder / "short", QUIET | listeners | {"connections.max.reauth.ms": 2000, "quota.window.num": 2}).start() as node:
+        address = node.addresses["PLAINTEXT"]
+        ottla(f"user set ann -b {address}", "her-password\n")
+        ottla(f"quota set --for-user ann consumer_byte_rate=200000 -b {address}")
+        for _ in range(4):
+            ottla(f"produce large -b {address}", "x" * 800_000 + "\n")
+        ottla(f"backup create {folder / 'throttled'} -b {node.addresses['SASL_PLAINTEXT']} --command-config {login_file(folder)}")
+    print("ok a backup finishes although each fetch outlasts its session")
+
+
 def wrong_stores(address: str, store: SeaweedNode, folder: Path) -> None:
     create = f"backup create --every 1m -b {address} s3://"
     assert "SignatureDoesNotMatch" in ottla(f"{create}bucket/x", code=4, AWS_SECRET_ACCESS_KEY="wrong-secret")
@@ -239,6 +252,7 @@ def main() -> None:
             kills(folder, flags.rounds, random.Random(flags.seed))
         else:
             everything(folder, store)
+            short_sessions(folder)
 
 
 if __name__ == "__main__":

@@ -153,7 +153,7 @@ pub struct Consumer<E: Env> {
     next_commit: MonoTime,
     /// Partition at which the last poll stopped. The next poll begins after it, so that every partition gets its turn.
     last_partition: Option<TopicPartition>,
-    /// Whether a batch must confirm a divergence. Without one, the consumer then only warns.
+    /// Whether the consumer ignores a divergence that no batch confirms.
     needs_proof: bool,
 }
 

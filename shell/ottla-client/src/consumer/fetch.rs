@@ -232,14 +232,8 @@ impl<E: Env> Consumer<E> {
                     self.client.env().now() + self.client.options().retry_backoff_max;
             }
             CursorEvent::Gap(_) => return self.reset(partition, self.options.reset, OUT_OF_RANGE),
-            CursorEvent::Unproven { from, is_shorter } if self.needs_proof => {
-                if is_shorter {
-                    tracing::warn!(
-                        "{partition} may have lost the records at offsets {from} to {}: compaction has removed the proof",
-                        offset - 1
-                    );
-                }
-            }
+            // The log has no record there that the consumer could miss.
+            CursorEvent::Unproven { .. } if self.needs_proof => {}
             CursorEvent::Unproven { from: common, .. }
             | CursorEvent::Divergence(Divergence::From(common) | Divergence::OtherRecord(common)) =>
             {

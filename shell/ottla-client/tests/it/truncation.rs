@@ -123,3 +123,44 @@ fn a_committed_epoch_that_the_log_has_never_had_is_ignored() {
         assert_eq!(read(&mut consumer).await.unwrap(), "old1");
     });
 }
+
+#[test]
+fn a_truncation_that_compaction_hides_stops_only_a_consumer_that_needs_no_proof() {
+    World::run_with(1, 3, UNCLEAN, async |world| {
+        let settings = [
+            ("cleanup.policy", "compact"),
+            ("segment.ms", "1000"),
+            ("min.cleanable.dirty.ratio", "0"),
+        ];
+        let topic = NewTopic {
+            replication_factor: Some(2),
+            configs: settings.map(|(key, value)| (key.into(), value.into())).into(),
+            ..NewTopic::new("t").partitions(1)
+        };
+        let admin = Admin::new(world.client());
+        admin.create_topic(&topic, false).await.unwrap();
+        let replicas =
+            admin.describe_topic(&"t".into()).await.unwrap().partitions[0].replicas.clone();
+        let send = async |key: &'static str, value: &'static str| {
+            let producer = Producer::new(world.client(), ProducerOptions::default()).unwrap();
+            producer.send_and_wait(ProducerRecord::new("t", value).with_key(key)).await.unwrap();
+            world.env.sleep(Duration::from_secs(60)).await;
+        };
+        send("a", "both").await;
+        world.kill(replicas[1]);
+        send("b", "lost").await;
+        let partition = TopicPartition::new("t", 0);
+        let mut usual = consumer(world, Some(OffsetSpec::Earliest));
+        assert_eq!(read(&mut usual).await.unwrap(), "both lost");
+        let mut of_view = consumer(world, None);
+        of_view.seek_to_position(&partition, usual.log_position(&partition).unwrap()).unwrap();
+        world.kill(replicas[0]);
+        world.restart(replicas[1]).await;
+        for (key, value) in [("c", "replaced"), ("c", "new"), ("d", "last")] {
+            send(key, value).await;
+        }
+
+        assert_eq!(read(&mut usual).await.unwrap(), "new last");
+        assert_eq!(read(&mut of_view).await.unwrap_err().code(), Some(ErrorCode::OffsetOutOfRange));
+    });
+}
