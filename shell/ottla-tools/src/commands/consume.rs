@@ -449,20 +449,22 @@ impl ConsumeLoop<'_> {
         let mut out = Vec::new();
         let mut skipped = BTreeSet::new();
         let prints_decoded = self.flags.wants_decoded_output();
-        for record in &records {
-            let partition = TopicPartition::new(record.topic.clone(), record.partition);
-            let end = self.ends.as_ref().and_then(|ends| ends.get(&partition));
-            let is_limit_reached = self.flags.num.is_some_and(|limit| self.written >= limit);
-            let is_wanted = !is_limit_reached && end.is_none_or(|end| record.offset < *end);
-            if is_wanted && self.failure.is_none() {
-                self.failure =
-                    self.take((&partition, record), prints_decoded, &mut out).await.err();
-            }
-            // This record is not written, so its offset must not be committed. Seek back to the partition's first skipped record,
-            // and pause the partition.
-            if (!is_wanted || self.failure.is_some()) && skipped.insert(partition.clone()) {
-                consumer.seek(&partition, record.offset)?;
-                consumer.pause(&partition)?;
+        for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
+            let partition = TopicPartition::new(run[0].topic.clone(), run[0].partition);
+            let end = self.ends.as_ref().and_then(|ends| ends.get(&partition)).copied();
+            for record in run {
+                let is_limit_reached = self.flags.num.is_some_and(|limit| self.written >= limit);
+                let is_wanted = !is_limit_reached && end.is_none_or(|end| record.offset < end);
+                if is_wanted && self.failure.is_none() {
+                    self.failure =
+                        self.take((&partition, record), prints_decoded, &mut out).await.err();
+                }
+                // This record is not written, so its offset must not be committed. Seek back to the partition's first skipped record,
+                // and pause the partition.
+                if (!is_wanted || self.failure.is_some()) && skipped.insert(partition.clone()) {
+                    consumer.seek(&partition, record.offset)?;
+                    consumer.pause(&partition)?;
+                }
             }
         }
         let mut stdout = std::io::stdout().lock();
