@@ -11,7 +11,7 @@ use std::process::ExitCode;
 /// Name of a path, and the function that runs it `count` times.
 type Path = (&'static str, fn(u32));
 
-const PATHS: [Path; 10] = [
+const PATHS: [Path; 12] = [
     ("decode_produce", codec::decode_produce),
     ("decode_fetch", codec::decode_fetch),
     ("encode_fetch", codec::encode_fetch),
@@ -22,6 +22,8 @@ const PATHS: [Path; 10] = [
     ("produce_64k", served::produce_64k),
     ("fetch_64k", served::fetch_64k),
     ("metadata_1000", served::metadata_1000),
+    ("commit_10", served::commit_10),
+    ("recover_10", served::recover_10),
 ];
 
 fn main() -> ExitCode {

@@ -1,14 +1,21 @@
 //! Sends requests to the real broker: over one connection on a simulated network, one at a time.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use ottla_config::{Layers, Setting};
 use ottla_env::Env;
 use ottla_env::sim::{Sim, SimEnv};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::{FetchRequest, MetadataRequest, ProduceRequest, RequestHeader};
+use ottla_protocol::messages::{
+    FetchRequest, FindCoordinatorRequest, MetadataRequest, OffsetCommitRequest, ProduceRequest,
+    RequestHeader,
+};
 use ottla_protocol::records::{BatchBuilder, BatchOptions};
 use ottla_protocol::{Encoder, Message, Request, Str};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -17,6 +24,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 pub(crate) const PRODUCE_VERSION: i16 = 12;
 const FETCH_VERSION: i16 = 12;
 const METADATA_VERSION: i16 = 12;
+/// The newest version whose response ends with an error code.
+const COMMIT_VERSION: i16 = 7;
+const BROKER: &str = "broker";
+/// The simulated time in which the broker creates and loads the topic of the offsets.
+const COORDINATOR_LOAD: Duration = Duration::from_secs(2);
 const TOPIC: &str = "t";
 const SEED: u64 = 1;
 const PORT: u16 = 9092;
@@ -83,6 +95,56 @@ pub(crate) fn metadata_1000(count: u32) {
     again(1_000, count, &metadata(), None);
 }
 
+/// Each request commits the offsets of ten partitions.
+pub(crate) fn commit_10(count: u32) {
+    let partition = |partition_index| OffsetCommitRequestPartition {
+        partition_index,
+        ..OffsetCommitRequestPartition::default()
+    };
+    let topic = OffsetCommitRequestTopic {
+        name: Str::copy_from(TOPIC),
+        partitions: (0..10).map(partition).collect(),
+        ..OffsetCommitRequestTopic::default()
+    };
+    let group = Str::copy_from("g");
+    let find = FindCoordinatorRequest { key: group.clone(), ..FindCoordinatorRequest::default() };
+    let commit = OffsetCommitRequest {
+        group_id: group,
+        topics: vec![topic],
+        ..OffsetCommitRequest::default()
+    };
+    let commit = frame(&commit, COMMIT_VERSION);
+    let sim = Sim::new(SEED);
+    let client = sim.node("client");
+    sim.block_on(async {
+        let (_node, mut stream) = connect(sim.node(BROKER), &client, layers(10, &[])).await;
+        let mut answer = Vec::new();
+        exchange(&mut stream, &frame(&find, 0), &mut answer).await;
+        client.sleep(COORDINATOR_LOAD).await;
+        for _ in 0..WARM_UP + count {
+            exchange(&mut stream, &commit, &mut answer).await;
+        }
+        assert!(answer.ends_with(&[0, 0]), "the commit must succeed");
+    });
+}
+
+/// Each run appends 1 KiB to each of ten partitions, kills the broker, and starts it again. The start takes nearly all instructions.
+pub(crate) fn recover_10(count: u32) {
+    let produce = frame(&produce_request(10, 1_000), PRODUCE_VERSION);
+    let sim = Sim::new(SEED);
+    let client = sim.node("client");
+    sim.block_on(async {
+        let mut broker = sim.node(BROKER);
+        let mut answer = Vec::new();
+        for _ in 0..count {
+            let (_node, mut stream) = connect(broker, &client, layers(10, &[])).await;
+            exchange(&mut stream, &produce, &mut answer).await;
+            sim.kill(BROKER);
+            broker = sim.restart(BROKER);
+        }
+    });
+}
+
 /// Builds a request with one batch for each partition. Each batch has one record with a value of `value_bytes`.
 pub(crate) fn produce_request(partitions: i32, value_bytes: usize) -> ProduceRequest {
     produce_records(partitions, 1, value_bytes)
@@ -139,25 +201,33 @@ fn again_with(
     before: Option<&[u8]>,
 ) {
     let sim = Sim::new(SEED);
-    let broker = sim.node("broker");
     let client = sim.node("client");
     sim.block_on(async {
-        let address = SocketAddr::new(broker.ip(), PORT);
         let layers = layers(partitions, settings);
-        let is_monitored = layers.is_set("ottla.http.listen");
-        let node = ottla_on_sim::start(broker, layers).await.expect("the broker starts");
-        let _monitor = is_monitored.then(|| node.monitor());
-        let mut stream = client.connect(address).await.expect("the broker listens");
+        let (_node, mut stream) = connect(sim.node(BROKER), &client, layers).await;
         let mut answer = Vec::new();
-        let topic = metadata();
-        let first = [Some(&topic[..]), before].into_iter().flatten();
         let warm = std::iter::repeat_n(frame, WARM_UP as usize);
         let counted = std::iter::repeat_n(frame, count as usize);
-        for frame in first.chain(warm).chain(counted) {
+        for frame in before.into_iter().chain(warm).chain(counted) {
             exchange(&mut stream, frame, &mut answer).await;
         }
         assert!(answer.len() > 20, "the answer must not be empty");
     });
+}
+
+/// Starts a broker, connects to it, and creates the topic if it is missing. The first result keeps the broker running.
+async fn connect(
+    broker: SimEnv,
+    client: &SimEnv,
+    layers: Layers,
+) -> (impl Sized + use<>, <SimEnv as Env>::Stream) {
+    let address = SocketAddr::new(broker.ip(), PORT);
+    let is_monitored = layers.is_set("ottla.http.listen");
+    let node = ottla_on_sim::start(broker, layers).await.expect("the broker starts");
+    let monitor = is_monitored.then(|| node.monitor());
+    let mut stream = client.connect(address).await.expect("the broker listens");
+    exchange(&mut stream, &metadata(), &mut Vec::new()).await;
+    ((monitor, node), stream)
 }
 
 /// With `ottla.http.listen` the broker measures times, but opens no port for them.
