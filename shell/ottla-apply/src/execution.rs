@@ -1,14 +1,13 @@
 //! Sends the changes of a plan to the brokers: first to have them validated, and then to make them.
 
 use ottla_admin::{CommandResult, Exit, Failure, replicas};
-use ottla_client::admin::{AclFilter, ConfigChange, QuotaHolder};
+use ottla_client::admin::{AclFilter, ConfigChange};
 use ottla_client::client::Target;
 use ottla_client::{Admin, Error};
 use ottla_env::os::OsEnv;
 use ottla_protocol::acl::AclResourceType;
-use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::{AlterClientQuotasRequest, CreateTopicsRequest};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_trees::CollectTree;
 
@@ -107,7 +106,7 @@ impl Execution<'_> {
                 admin.alter_configs(resource, &Vec::from_iter(changes), validate_only).await?;
             }
             Change::AlterQuota(holder, limits) if validate_only => {
-                self.validate_quota(holder, limits).await?
+                self.admin.validate_quotas(holder, limits).await?
             }
             Change::AlterQuota(holder, limits) => admin.alter_quotas(holder, limits).await?,
             Change::SetPassword { name, user, .. } if self.mode != ExecutionMode::DryRun => {
@@ -178,38 +177,6 @@ impl Execution<'_> {
             _ => drop(self.admin.delete_acls(&Vec::from_iter(acls.map(AclFilter::from))).await?),
         }
         Ok(())
-    }
-
-    async fn validate_quota(
-        &self,
-        holder: &QuotaHolder,
-        limits: &[(Str, Option<f64>)],
-    ) -> ottla_client::Result<()> {
-        let entity = holder.iter().map(|(part, name)| EntityData {
-            entity_type: part.clone(),
-            entity_name: name.clone(),
-            ..Default::default()
-        });
-        let ops = limits.iter().map(|(key, limit)| OpData {
-            key: key.clone(),
-            value: limit.unwrap_or(0.0),
-            remove: limit.is_none(),
-            ..Default::default()
-        });
-        let entries =
-            vec![EntryData { entity: entity.collect(), ops: ops.collect(), ..Default::default() }];
-        let request =
-            AlterClientQuotasRequest { entries, validate_only: true, ..Default::default() };
-        let validating = self.admin.client().retry(Target::Controller, &request, |response| {
-            response.entries.iter().try_for_each(|entry| {
-                Error::check(
-                    entry.error_code,
-                    || "change quotas".to_owned(),
-                    entry.error_message.as_deref(),
-                )
-            })
-        });
-        validating.await.map(drop)
     }
 }
 

@@ -58,6 +58,27 @@ impl<E: Env> Admin<E> {
         holder: &QuotaHolder,
         limits: &[(Str, Option<f64>)],
     ) -> Result<()> {
+        self.send_quotas(holder, limits, false).await
+    }
+
+    /// Asks whether the cluster would accept [`Admin::alter_quotas`], and changes nothing.
+    ///
+    /// # Errors
+    /// The same as for the change.
+    pub async fn validate_quotas(
+        &self,
+        holder: &QuotaHolder,
+        limits: &[(Str, Option<f64>)],
+    ) -> Result<()> {
+        self.send_quotas(holder, limits, true).await
+    }
+
+    async fn send_quotas(
+        &self,
+        holder: &QuotaHolder,
+        limits: &[(Str, Option<f64>)],
+        validate_only: bool,
+    ) -> Result<()> {
         let entity = holder.iter().map(|(part, name)| EntityData {
             entity_type: part.clone(),
             entity_name: name.clone(),
@@ -71,7 +92,8 @@ impl<E: Env> Admin<E> {
         });
         let entry =
             EntryData { entity: entity.collect(), ops: ops.collect(), ..Default::default() };
-        let request = AlterClientQuotasRequest { entries: vec![entry], ..Default::default() };
+        let request =
+            AlterClientQuotasRequest { entries: vec![entry], validate_only, ..Default::default() };
         let doing = || "change quotas".to_owned();
         let answered = self.client.retry(Target::Controller, &request, |response| {
             let mut entries = response.entries.iter();
