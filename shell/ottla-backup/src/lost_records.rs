@@ -126,8 +126,14 @@ async fn is_replaced<E: Env>(
     let mut reader = place.reader(source::position_after(old));
     reader.cursor.set_compacted(is_compacted);
     // The cleaner may have removed the records at that offset, but the leader epochs still show a truncation.
-    let event = client.check_position(place.leader, reader).await?;
-    Ok(matches!(event, CursorEvent::Divergence(_) | CursorEvent::Unproven { is_shorter: true, .. }))
+    Ok(match client.check_position(place.leader, &mut reader).await? {
+        CursorEvent::Divergence(_) => true,
+        CursorEvent::Unproven { is_shorter: true, .. } => {
+            reader.warn_of_unproven_loss();
+            true
+        }
+        _ => false,
+    })
 }
 
 /// Says what an operator can do about a loss.

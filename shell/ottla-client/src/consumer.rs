@@ -178,6 +178,14 @@ impl<E: Env> Consumer<E> {
         }
     }
 
+    /// Also acts on a divergence that no batch confirms. That suits a reader which keeps a state: it may hold records that the log has lost.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_unproven_divergences(mut self) -> Consumer<E> {
+        self.needs_proof = false;
+        self
+    }
+
     /// Uses this protocol for the next subscription. The default is [`GroupProtocol::Classic`].
     #[must_use]
     pub fn with_protocol(mut self, protocol: GroupProtocol) -> Consumer<E> {
@@ -284,8 +292,7 @@ impl<E: Env> Consumer<E> {
         Ok(())
     }
 
-    /// Continues at a result of [`Consumer::log_position`]. From then on, the consumer also takes a divergence for real that compaction
-    /// has left without proof.
+    /// Continues at a result of [`Consumer::log_position`].
     ///
     /// # Errors
     /// If the partition is not assigned.
@@ -296,7 +303,6 @@ impl<E: Env> Consumer<E> {
         position: LogPosition,
     ) -> Result<()> {
         self.state_of(partition)?.seek(position);
-        self.needs_proof = false;
         Ok(())
     }
 
@@ -454,7 +460,7 @@ impl<E: Env> Consumer<E> {
             let committed = Committed { offset, leader_epoch: epoch, metadata: Str::default() };
             (state.committed != Some(offset)).then(|| (partition.clone(), committed))
         });
-        moved.collect_map()
+        moved.collect()
     }
 
     /// Removes partitions that are not wanted, adds the missing ones, and keeps the positions of the rest.

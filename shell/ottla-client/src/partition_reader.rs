@@ -79,6 +79,15 @@ impl PartitionReader {
         Error::answer(code.code(), format!("read {} at offset {offset}", self.partition), cause)
     }
 
+    /// Warns that the loss which the caller is about to report rests on the leader's word alone ([`CursorEvent::Unproven`]).
+    pub fn warn_of_unproven_loss(&self) {
+        tracing::warn!(
+            "compaction has removed all batches of {} that could confirm the truncation that its leader reports. If there was no unclean \
+             election or restore, nothing is lost: a replica that was copied after the compaction reports the same",
+            self.partition
+        );
+    }
+
     fn next_step(&self) -> CursorStep {
         self.cursor.next_step(self.leader_epoch)
     }
@@ -134,10 +143,10 @@ impl<E: Env> Client<E> {
     pub async fn check_position(
         &self,
         leader: i32,
-        mut reader: PartitionReader,
+        reader: &mut PartitionReader,
     ) -> Result<CursorEvent> {
         for _ in 0..CHECK_STEPS_MAX {
-            let step = self.read_from(leader, &mut [&mut reader], CHECK_LIMITS).await?.remove(0);
+            let step = self.read_from(leader, &mut [reader], CHECK_LIMITS).await?.remove(0);
             match step.event {
                 CursorEvent::Rejected(code) => return Err(reader.failure(code, None)),
                 CursorEvent::Damaged(error) => {

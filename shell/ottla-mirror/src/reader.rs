@@ -151,7 +151,7 @@ impl SourceCursor {
             CursorEvent::Doubt => None,
             CursorEvent::Damaged(error) => unreadable(error),
             CursorEvent::Rejected(code) => {
-                let error = Error::answer(code.code(), format!("read {source}"), None);
+                let error = self.reader.failure(code, None);
                 (!is_passing(&error)).then(|| error.to_string())
             }
             CursorEvent::Gap(gap) => {
@@ -167,6 +167,9 @@ impl SourceCursor {
             CursorEvent::Unproven { from: common, is_shorter: true }
             | CursorEvent::Divergence(Divergence::From(common) | Divergence::OtherRecord(common)) =>
             {
+                if matches!(event, CursorEvent::Unproven { .. }) {
+                    self.reader.warn_of_unproven_loss();
+                }
                 context.progress.lock().note_truncation(&self.route, offset, common);
                 return self.jump(common);
             }

@@ -113,6 +113,26 @@ fn a_topic_that_is_created_again_is_read_from_its_beginning() {
 }
 
 #[test]
+fn a_classic_group_notices_a_topic_that_is_created_late_or_again() {
+    World::run(1, 1, async |world| {
+        let options = ConsumerOptions {
+            group: Some(Str::from("g")),
+            reset: Some(OffsetSpec::Earliest),
+            ..Default::default()
+        };
+        let mut consumer = Consumer::new(world.client(), options);
+        consumer.subscribe([Str::from("t")]).unwrap();
+        for word in ["first", "second"] {
+            assert_eq!(read(&mut consumer).await.unwrap(), "");
+            world.create_topic("t", 1).await;
+            send(world, word, 1).await;
+            assert_eq!(read(&mut consumer).await.unwrap(), format!("{word}0"));
+            Admin::new(world.client()).delete_topic(&"t".into()).await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn a_committed_epoch_that_the_log_has_never_had_is_ignored() {
     World::run(1, 3, async |world| {
         world.create_topic("t", 1).await;
@@ -152,7 +172,7 @@ fn a_truncation_that_compaction_hides_stops_only_a_consumer_that_needs_no_proof(
         let partition = TopicPartition::new("t", 0);
         let mut usual = consumer(world, Some(OffsetSpec::Earliest));
         assert_eq!(read(&mut usual).await.unwrap(), "both lost");
-        let mut of_view = consumer(world, None);
+        let mut of_view = consumer(world, None).with_unproven_divergences();
         of_view.seek_to_position(&partition, usual.log_position(&partition).unwrap()).unwrap();
         world.kill(replicas[0]);
         world.restart(replicas[1]).await;

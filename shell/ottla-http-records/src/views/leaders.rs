@@ -223,8 +223,9 @@ impl LeaderWatch<'_> {
         let leader = self.leader_of(partition.partition).unwrap_or(-1);
         let mut cursor = PartitionCursor::new(own.position, CursorOptions::default());
         cursor.set_compacted(true);
-        let reader = PartitionReader::new(partition.clone(), self.view.topic.id, new_epoch, cursor);
-        let event = self.admin.client().check_position(leader, reader).await?;
+        let mut reader =
+            PartitionReader::new(partition.clone(), self.view.topic.id, new_epoch, cursor);
+        let event = self.admin.client().check_position(leader, &mut reader).await?;
         if matches!(event, CursorEvent::Divergence(_) | CursorEvent::Unproven { .. }) {
             let cause = format!("the new leader of {partition} may lack records");
             return Err(RoundFailure::Interrupted(Interruption::Reload(cause)));

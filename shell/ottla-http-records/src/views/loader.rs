@@ -69,7 +69,7 @@ async fn load_repeatedly(
             node,
             registry,
             view,
-            consumer: Consumer::new(client.clone(), consumer_options()),
+            consumer: new_consumer(&client),
             client,
             leaders: known_leaders,
             decoder,
@@ -118,7 +118,7 @@ impl Loader<'_> {
         loop {
             if has_reconnected.swap(false, SeqCst) {
                 self.client = self.node.client(&HttpCaller::view_reader());
-                self.consumer = Consumer::new(self.client.clone(), consumer_options());
+                self.consumer = new_consumer(&self.client);
                 self.partitions.clear();
             }
             self.assign_new_partitions().map_err(interruption_of)?;
@@ -337,8 +337,8 @@ fn interruption_of(error: ottla_client::Error) -> Interruption {
     HttpError::new(503, format!("cannot read all keys: {error}")).into()
 }
 
-fn consumer_options() -> ConsumerOptions {
-    ConsumerOptions {
+fn new_consumer<E: Env>(client: &Client<E>) -> Consumer<E> {
+    let options = ConsumerOptions {
         reset: None,
         isolation: Isolation::ReadCommitted,
         auto_commit: None,
@@ -346,7 +346,8 @@ fn consumer_options() -> ConsumerOptions {
         partition_max_bytes: FETCH_BYTES as i32,
         poll_records_max: 4096,
         ..ConsumerOptions::default()
-    }
+    };
+    Consumer::new(client.clone(), options).with_unproven_divergences()
 }
 
 /// Applying more records than this takes so long that another thread must take over the network tasks meanwhile.
