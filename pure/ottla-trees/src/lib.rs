@@ -1,7 +1,7 @@
 //! Collects into B-trees by insertion.
 //!
 //! `collect` and `from_iter` first sort the items, and the compiler generates that sort again for each place that calls them: several
-//! kilobytes of code each time (ADR 31). They still suit a large tree on a hot path, because they are faster and fill its nodes.
+//! kilobytes of code each time (ADR 31). But they take less time for each item. So they remain where a frequent request collects an item for each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 

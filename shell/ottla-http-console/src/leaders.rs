@@ -21,7 +21,6 @@ use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{DescribeLogDirsRequest, ListOffsetsRequest};
 use ottla_protocol::{ErrorCode, Request};
-use ottla_trees::CollectTree;
 
 /// The special timestamps of ListOffsets.
 pub(super) const EARLIEST: i64 = -2;
@@ -118,7 +117,7 @@ impl TopicLeaders {
         found
             .filter(|one| one.error_code == 0)
             .map(|one| (one.partition_index, one.offset))
-            .collect_map()
+            .collect()
     }
 
     /// Returns the log start offset and the end offset of each partition whose leader responds.
@@ -126,7 +125,7 @@ impl TopicLeaders {
         let (starts, ends) = tokio::join!(biased; self.offsets(partitions, EARLIEST), self.offsets(partitions, LATEST));
         ends.into_iter()
             .filter_map(|(index, end)| Some((index, (end.min(*starts.get(&index)?), end))))
-            .collect_map()
+            .collect()
     }
 
     /// The bytes of the leaders' logs. The client needs the right to describe the cluster.
@@ -148,7 +147,7 @@ impl TopicLeaders {
         found
             .filter(|one| !one.is_future_key)
             .map(|one| (one.partition_index, one.partition_size))
-            .collect_map()
+            .collect()
     }
 
     /// Like [`Self::fetch`], but each partition's response lists the aborted transactions below its last stable offset. A leader
@@ -164,7 +163,7 @@ impl TopicLeaders {
             .filter(|one| self.reads_uncommitted && is_empty(one))
             .filter(|one| one.last_stable_offset < one.high_watermark)
             .map(|one| (one.partition_index, one.last_stable_offset))
-            .collect_map();
+            .collect();
         // Only the first partition of a fetch is guaranteed a batch regardless of its size. Another partition may have returned
         // nothing just because of the byte limits.
         let first = order.wanted.first().map(|(index, ..)| *index);

@@ -13,7 +13,6 @@ use ottla_client::extensions::NextRecord;
 use ottla_env::Env;
 use ottla_metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_protocol::Str;
-use ottla_trees::CollectTree;
 
 use super::Monitor;
 
@@ -101,7 +100,7 @@ pub(super) async fn take<E: Env>(monitor: &Monitor<E>) -> ClusterSurvey {
         .iter()
         .map(|(id, asked)| env.timeout(ROUND_MAX, offsets::times(monitor, &survey, *id, asked)));
     let found = join_all(rounds).await;
-    survey.times = found.into_iter().flatten().flatten().collect_map();
+    survey.times = found.into_iter().flatten().flatten().collect();
     survey.now_ms = env.wall_ms();
     survey
 }
@@ -152,8 +151,8 @@ impl ClusterSurvey {
     fn behind(&self) -> BTreeMap<i32, Vec<(usize, i64)>> {
         let offsets =
             self.groups.values().chain(self.queues.values()).flat_map(|group| &group.offsets);
-        let committed =
-            offsets.filter_map(|(place, offset)| Some((*place, offset.committed?))).collect_set();
+        let committed: BTreeSet<_> =
+            offsets.filter_map(|(place, offset)| Some((*place, offset.committed?))).collect();
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
         for (place, offset) in committed {
             let partition = &self.partitions[place];

@@ -124,7 +124,7 @@ pub(super) async fn stream(call: HttpCall, form: &ActionForm) -> HttpResult<Http
             let is_done = gather(&query, &mut scan, &mut records, (count, REPORT_EVERY)).await?;
             count -= records.lines.len();
             // A partition whose leader does not respond keeps its old position, so that a later request can try it again.
-            let position = resumed.clone().into_iter().chain(scan.position()).collect_map();
+            let position = resumed.clone().into_iter().chain(scan.position()).collect();
             let step = ListStep {
                 next: query::write_position(&position),
                 passed: total - scan.left(),

@@ -17,7 +17,6 @@ use ottla_http::call::HttpCall;
 use ottla_http::error::HttpResult;
 use ottla_protocol::acl::AclOperation::Read;
 use ottla_protocol::acl::AclResourceType::Topic;
-use ottla_trees::CollectTree;
 
 use super::list::{self, ListStep, REPORT_EVERY};
 use super::query::{self, RecordQuery};
@@ -96,7 +95,7 @@ impl LiveTail {
         let new = |(index, &(start, end)): (&i32, &(i64, i64))| {
             (*index, self.ends.get(index).map_or(start, |last| (*last).clamp(start, end))..end)
         };
-        let ranges = bounds.iter().map(new).collect_map();
+        let ranges = bounds.iter().map(new).collect();
         let mut scan = RecordScan::new(
             self.query.call.node()?,
             leaders,
@@ -110,7 +109,7 @@ impl LiveTail {
         let mut records = RecordLines::default();
         while !list::gather(&self.query, &mut scan, &mut records, (KEPT_MAX, REPORT_EVERY)).await? {
         }
-        let next = self.ends.clone().into_iter().chain(scan.position()).collect_map();
+        let next = self.ends.clone().into_iter().chain(scan.position()).collect();
         // A partition that has failed is read again from its previous end offset in the next step, unless this step sends some of
         // its records to the browser.
         let is_passed = |index: &i32| {

@@ -1,5 +1,6 @@
 //! The query in the URL of a record list: its partitions, its starting point, its search, and how its rows are shown.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_console::link;
@@ -10,7 +11,6 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::filtering;
 use ottla_http_records::payload::RecordPart;
 use ottla_table::export::ExportColumns;
-use ottla_trees::CollectTree;
 
 use super::scan::{NO_LEADER, RecordScan};
 use super::search::RecordSearch;
@@ -158,7 +158,7 @@ impl RecordQuery {
             let edge = edge.clamp(start, end);
             Some((*index, if self.is_backward() { start..edge } else { edge..end }))
         };
-        let ranges = partitions.iter().filter_map(range_of).collect_map();
+        let ranges: BTreeMap<_, _> = partitions.iter().filter_map(range_of).collect();
         let silent: Vec<i32> =
             partitions.into_iter().filter(|index| !ranges.contains_key(index)).collect();
         let mut scan = RecordScan::new(

@@ -255,7 +255,7 @@ impl RecordScan {
         self.partitions
             .iter()
             .map(|(index, one)| (*index, edge(one.rest(self.is_backward))))
-            .collect_map()
+            .collect()
     }
 
     /// The number of offsets that remain to be scanned, in the partitions that can be read.
@@ -299,5 +299,5 @@ impl RecordScan {
 }
 
 fn unread(ranges: &BTreeMap<i32, Range<i64>>) -> BTreeMap<i32, PartitionScan> {
-    ranges.iter().map(|(index, range)| (*index, PartitionScan::new(range.clone()))).collect_map()
+    ranges.iter().map(|(index, range)| (*index, PartitionScan::new(range.clone()))).collect()
 }

@@ -16,7 +16,6 @@ use ottla_http::work::{HttpWork, WorkOwner};
 use ottla_http_records::topics::{self, FoundTopic};
 use ottla_http_records::{leadership, views};
 use ottla_protocol::acl::{AclOperation, AclResourceType};
-use ottla_trees::CollectTree;
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -232,7 +231,7 @@ impl EventStream {
             offsets: partitions
                 .iter()
                 .map(|one| (one.partition, self.offset(one.partition)))
-                .collect_map(),
+                .collect(),
             partitions,
         };
         let mut parts = reader.start(Arc::clone(&self.tails));

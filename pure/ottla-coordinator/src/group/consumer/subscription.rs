@@ -7,7 +7,6 @@ use std::sync::Arc;
 use ottla_metadata::authorizer::Requester;
 use ottla_metadata::image::{MetadataImage, TopicImage};
 use ottla_protocol::{ErrorCode, Str, Uuid};
-use ottla_trees::CollectTree;
 
 use super::draft::{GroupDraft, GroupRefusal, refuse};
 use super::member::ConsumerMember;
@@ -142,12 +141,7 @@ impl GroupDraft {
     ) -> BTreeSet<Uuid> {
         let resolved = member.pattern.as_ref().and_then(|pattern| self.group.pattern(pattern));
         let matched = resolved.iter().flat_map(|resolved| &resolved.topics);
-        member
-            .topics
-            .iter()
-            .chain(matched)
-            .filter_map(|name| image.topics.id_of(name))
-            .collect_set()
+        member.topics.iter().chain(matched).filter_map(|name| image.topics.id_of(name)).collect()
     }
 }
 
@@ -157,5 +151,5 @@ pub(super) fn sizes(image: &MetadataImage, topics: &BTreeSet<Uuid>) -> BTreeMap<
         let partitions = image.topics.by_id(*topic)?.partitions.len();
         Some((*topic, i32::try_from(partitions).unwrap_or(i32::MAX)))
     };
-    topics.iter().filter_map(size).collect_map()
+    topics.iter().filter_map(size).collect()
 }

@@ -18,7 +18,6 @@ use ottla_protocol::private_fields::{
 };
 use ottla_protocol::{ErrorCode, Str};
 use ottla_replica_manager::{HostedPartition, HostedTopic};
-use ottla_trees::CollectTree;
 
 use crate::activity::NodeActivity;
 use crate::api::context::RequestContext;
@@ -124,7 +123,7 @@ fn topics<E: Env>(
         }
         Some(wanted) => {
             let by_name: BTreeMap<&str, _> =
-                here.iter().map(|topic| (&*topic.name, topic)).collect_map();
+                here.iter().map(|topic| (&*topic.name, topic)).collect();
             let found = wanted.iter().filter_map(|wanted| {
                 let topic = by_name.get(&*wanted.topic)?;
                 let mut named =

@@ -24,7 +24,6 @@ use ottla_protocol::messages::{
     OffsetCommitRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
-use ottla_trees::CollectTree;
 
 use crate::api::context::RequestContext;
 use crate::api::log_starts;
@@ -54,8 +53,7 @@ pub(crate) async fn handle<E: Env>(
     };
     let topics = request.topics.iter().zip(&named).map(|(topic, named)| {
         let existing = named.iter().flat_map(|named| &named.partitions);
-        let existing: BTreeSet<i32> =
-            existing.map(|partition| partition.partition_index).collect_set();
+        let existing: BTreeSet<i32> = existing.map(|partition| partition.partition_index).collect();
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             let error = match (named, &outcome) {
@@ -156,7 +154,7 @@ async fn commit<E: Env>(
                     ((name.clone(), partition.partition_index), error)
                 })
             });
-            Ok(errors.collect_map())
+            Ok(errors.collect())
         }
         _ => Err(ErrorCode::UnknownServerError),
     }

@@ -16,7 +16,6 @@ use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use ottla_protocol::{ErrorCode, Str};
-use ottla_trees::CollectTree;
 
 use super::{TransactionCoordinator, Transactions};
 use crate::drivers::coordinator::CoordinatedTopic;
@@ -245,7 +244,7 @@ pub(crate) fn all_known(image: &MetadataImage, partitions: &TransactionPartition
 
 /// Indexes the outcomes by partition, because a request may have very many.
 pub(crate) fn by_partition(outcomes: &[(Str, i32, ErrorCode)]) -> BTreeMap<(&str, i32), ErrorCode> {
-    outcomes.iter().map(|(topic, index, error)| ((topic.as_str(), *index), *error)).collect_map()
+    outcomes.iter().map(|(topic, index, error)| ((topic.as_str(), *index), *error)).collect()
 }
 
 fn all(partitions: &TransactionPartitions, error: ErrorCode) -> PartitionOutcomes {

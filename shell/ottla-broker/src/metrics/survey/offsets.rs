@@ -1,6 +1,7 @@
 //! Collects the offsets of the partitions that one broker leads, and the timestamps of their records. This is part of the *survey*,
 //! which gathers the cluster-wide metrics for one scrape.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::extensions::{NextRecord, TIME_ASKER, reflected};
@@ -8,7 +9,6 @@ use ottla_env::Env;
 use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
-use ottla_trees::CollectTree;
 
 use super::{ClusterSurvey, SurveyedPartition};
 use crate::api::handlers::list_offsets::{CONSUMER, EARLIEST, LATEST};
@@ -45,7 +45,7 @@ pub(super) async fn bounds<E: Env>(
             .map(|position| request(survey, some.iter().map(|place| (*place, position))));
         let Some(starts) = ask(monitor, survey, broker, first).await else { break };
         let Some(ends) = ask(monitor, survey, broker, last).await else { break };
-        let starts = starts.collect_map();
+        let starts = BTreeMap::from_iter(starts);
         found
             .extend(ends.into_iter().filter_map(|(place, end)| {
                 Some((place, (starts.get(&place)?.offset, end.offset)))

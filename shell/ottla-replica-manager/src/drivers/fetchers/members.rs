@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use ottla_env::Env;
 use ottla_replica::FetchPoint;
-use ottla_trees::CollectTree;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -95,6 +94,6 @@ impl<E: Env> Members<E> {
                 }
             }
         }
-        FetchSchedule { due: due.collect_map(), next_ms }
+        FetchSchedule { due: BTreeMap::from_iter(due), next_ms }
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNo
         let bytes = topic.meters.bytes_in.get() + topic.meters.bytes_out.get();
         let led = topic.partitions().filter(|partition| partition.is_leader());
         let ends: BTreeMap<i32, i64> =
-            led.map(|one| (one.index(), one.log.offsets().log_end)).collect_map();
+            led.map(|one| (one.index(), one.log.offsets().log_end)).collect();
         (!ends.is_empty()).then(|| (topic.name.to_string(), LedTopic { bytes, ends }))
     });
     let growth = dirs.iter().map(|dir| (dir.path().display().to_string(), dir.wal_growth_bytes()));
@@ -34,8 +34,8 @@ pub(super) fn of<E: Env>(node: &Node<E>, here: &[Arc<HostedTopic<E>>]) -> LoadNo
     LoadNotes {
         clock_ms: node.env.now().as_millis(),
         damaged,
-        led: led.collect_map(),
-        wal_growth_bytes: growth.collect_map(),
+        led: led.collect(),
+        wal_growth_bytes: growth.collect(),
         size_settings: checksums.collect_map(),
     }
 }
