@@ -332,10 +332,33 @@ impl<E: Env> Client<E> {
         };
         let mut backoff = self.backoff();
         loop {
-            match self.find_coordinator(key_type, key).await {
+            let found = tokio::select! {
+                biased;
+                found = self.find_coordinator(key_type, key) => found,
+                broker = self.find_coordinator_elsewhere(key_type, key) => Ok(broker),
+            };
+            match found {
                 Ok(broker) => return Ok(broker),
                 Err(error) => backoff.wait(error).await?,
             }
+        }
+    }
+
+    /// Asks further brokers while the first has not answered. A broker that hangs would otherwise take the whole time limit of each
+    /// commit, although it is not the coordinator.
+    async fn find_coordinator_elsewhere(&self, key_type: i8, key: &Str) -> i32 {
+        self.env().sleep(COORDINATOR_PATIENCE).await;
+        loop {
+            let next_attempt = self.env().now() + COORDINATOR_PATIENCE;
+            if self.cluster().brokers.len() > 1
+                && let Ok(Ok(broker)) = self
+                    .env()
+                    .timeout(COORDINATOR_PATIENCE, Box::pin(self.find_coordinator(key_type, key)))
+                    .await
+            {
+                return broker;
+            }
+            self.env().sleep_until(next_attempt).await;
         }
     }
 
@@ -374,12 +397,27 @@ impl<E: Env> Client<E> {
     pub(crate) async fn request_metadata_by_id(&self, ids: &[Uuid]) -> Result<Arc<Cluster>> {
         let topic =
             |id: &Uuid| MetadataRequestTopic { topic_id: *id, ..MetadataRequestTopic::default() };
-        self.request_topics(Some(ids.iter().map(topic).collect()), false).await
+        self.request_topics(
+            (Target::Any, Lane::default()),
+            Some(ids.iter().map(topic).collect()),
+            false,
+        )
+        .await
     }
 
     /// Requests metadata, without retries. With an empty list the response contains only brokers.
     pub(crate) async fn request_metadata(
         &self,
+        topics: Option<&[Str]>,
+        create: bool,
+    ) -> Result<Arc<Cluster>> {
+        self.request_metadata_from((Target::Any, Lane::default()), topics, create).await
+    }
+
+    /// Like [`Client::request_metadata`], over a chosen connection.
+    pub(crate) async fn request_metadata_from(
+        &self,
+        route: (Target, Lane),
         topics: Option<&[Str]>,
         create: bool,
     ) -> Result<Arc<Cluster>> {
@@ -390,11 +428,12 @@ impl<E: Env> Client<E> {
             };
             names.iter().map(topic).collect()
         });
-        self.request_topics(requested, create).await
+        self.request_topics(route, requested, create).await
     }
 
     async fn request_topics(
         &self,
+        (target, lane): (Target, Lane),
         topics: Option<Vec<MetadataRequestTopic>>,
         create: bool,
     ) -> Result<Arc<Cluster>> {
@@ -404,7 +443,7 @@ impl<E: Env> Client<E> {
             allow_auto_topic_creation: create,
             ..MetadataRequest::default()
         };
-        let connection = self.connection(Target::Any, Lane::default()).await?;
+        let connection = self.connection(target, lane).await?;
         let response = connection.call(&request, Duration::ZERO).await?;
         Error::check(response.error_code, || "learn of the cluster".to_owned(), None)?;
         if let Some(id) = &response.cluster_id {
@@ -460,3 +499,6 @@ fn coordinator_in(response: FindCoordinatorResponse) -> FoundCoordinator {
         message: message.map(|text| text.to_string()),
     }
 }
+
+/// The time after which another broker is asked for a coordinator.
+const COORDINATOR_PATIENCE: Duration = Duration::from_secs(1);

@@ -50,6 +50,8 @@ pub(super) struct HeartbeatOptions {
     pub(super) interval: Duration,
     /// A member whose application does not poll for this long counts as stuck.
     pub(super) idle_max: Duration,
+    /// The subscribed topics of which the member has no partition.
+    pub(super) unread_topics: Vec<Str>,
 }
 
 impl Heartbeat {
@@ -114,7 +116,31 @@ async fn run<E: Env>(
             state.wake.notify_one();
             return;
         }
+        if refresh_unread_topics(&client, lane, &options).await {
+            state.wake.notify_one();
+        }
     }
+}
+
+/// Renews the metadata of the unread topics that are missing, or whose metadata is too old. No fetch does that for them, so the member
+/// would never notice that such a topic has been created. Returns whether an answer has arrived.
+///
+/// It asks the coordinator, because another broker that hangs would hold up the heartbeats. It leaves out the topics that the member
+/// may not describe, because the broker logs each denial.
+async fn refresh_unread_topics<E: Env>(
+    client: &Client<E>,
+    lane: Lane,
+    options: &HeartbeatOptions,
+) -> bool {
+    let is_denied = |name: &Str| {
+        let code = client.cluster().topics.get(name).map(|topic| topic.error_code);
+        code == Some(ErrorCode::TopicAuthorizationFailed.code())
+    };
+    let topics =
+        Vec::from_iter(options.unread_topics.iter().filter(|one| !is_denied(one)).cloned());
+    let route = (Target::Broker(options.coordinator), lane);
+    client.fresh(&topics).is_none()
+        && client.request_metadata_from(route, Some(&topics), false).await.is_ok()
 }
 
 fn status_of(code: ErrorCode) -> HeartbeatStatus {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_env::{Env, MonoTime};
+use ottla_env::Env;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
@@ -45,8 +45,6 @@ pub(super) struct Membership<E: Env> {
     wake: Arc<Notify>,
     /// Number of partitions of the subscribed topics at the time of the assignment, to notice changes.
     counts: BTreeMap<Str, i32>,
-    /// The time of the next [`Membership::refresh_unread_topics`].
-    next_refresh: MonoTime,
 }
 
 /// The step that a poll must take for the group.
@@ -76,7 +74,6 @@ impl<E: Env> Membership<E> {
         let instance_id = options.group_instance_id.clone();
         Membership {
             lane: client.new_lane(),
-            next_refresh: client.env().now(),
             client,
             group,
             topics,
@@ -102,26 +99,6 @@ impl<E: Env> Membership<E> {
     /// Generation in which partitions were last assigned; -1 if there is none.
     pub(super) fn owned_since(&self) -> i32 {
         self.owned_since
-    }
-
-    pub(super) fn next_refresh(&self) -> MonoTime {
-        self.next_refresh
-    }
-
-    /// Renews the metadata of the subscribed topics that this member does not read, if they are missing or it is too old. No fetch
-    /// does that for them, so the member would never notice that such a topic has been created.
-    pub(super) async fn refresh_unread_topics(&mut self) {
-        let now = self.client.env().now();
-        if now < self.next_refresh {
-            return;
-        }
-        self.next_refresh = now + REFRESH_INTERVAL;
-        let read = self.owned.iter().map(|partition| &partition.topic).collect_set();
-        let unread = Vec::from_iter(self.topics.iter().filter(|one| !read.contains(one)).cloned());
-        if self.heartbeat.is_some() && self.client.fresh(&unread).is_none() {
-            // After a failure, the next interval tries again.
-            let _cluster = self.client.request_metadata(Some(&unread), false).await;
-        }
     }
 
     /// Decides the next step by the status of the membership.
@@ -217,6 +194,7 @@ impl<E: Env> Membership<E> {
             coordinator,
             interval: options.heartbeat_interval,
             idle_max: options.rebalance_timeout,
+            unread_topics: self.unread_topics(),
         };
         let heartbeat =
             Heartbeat::start(&self.client, self.lane, heartbeat_options, self.wake.clone());
@@ -358,6 +336,11 @@ impl<E: Env> Membership<E> {
         self.forget();
     }
 
+    fn unread_topics(&self) -> Vec<Str> {
+        let read = self.owned.iter().map(|partition| &partition.topic).collect_set();
+        self.topics.iter().filter(|topic| !read.contains(topic)).cloned().collect()
+    }
+
     /// Whether a subscribed topic was created, deleted or extended since the assignment, by the known metadata.
     fn topics_changed(&self) -> bool {
         let cluster = self.client.cluster();
@@ -379,6 +362,3 @@ impl<E: Env> Drop for Membership<E> {
         self.client.close_lane(self.lane);
     }
 }
-
-/// Java's consumer asks for a missing topic this often (`retry.backoff.max.ms`).
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);

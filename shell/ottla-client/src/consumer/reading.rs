@@ -132,7 +132,6 @@ impl<E: Env> Consumer<E> {
         let Some(GroupMembership::Classic(membership)) = &mut self.membership else {
             return Ok(());
         };
-        membership.refresh_unread_topics().await;
         let MembershipStep::Join { keep } = membership.step()? else { return Ok(()) };
         let cooperative = self.options.assignors.iter().all(|a| Assignor::is_cooperative(*a));
         if !keep {
@@ -366,8 +365,7 @@ impl<E: Env> Consumer<E> {
         let commit = self.options.auto_commit.map(|_| self.next_commit).filter(|at| *at > now);
         let member = match &self.membership {
             Some(GroupMembership::Coordinated(member)) => member.next_step(),
-            Some(GroupMembership::Classic(member)) => Some(member.next_refresh()),
-            None => None,
+            _ => None,
         };
         later.chain(commit).chain(member).fold(deadline, MonoTime::min)
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_client::client::CoordinatorKind;
 use ottla_client::offsets::Committed;
 use ottla_client::{
     Admin, Consumer, ConsumerOptions, NewTopic, OffsetSpec, Producer, ProducerOptions,
@@ -128,6 +129,39 @@ fn a_classic_group_notices_a_topic_that_is_created_late_or_again() {
             send(world, word, 1).await;
             assert_eq!(read(&mut consumer).await.unwrap(), format!("{word}0"));
             Admin::new(world.client()).delete_topic(&"t".into()).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_missing_topic_and_a_silent_broker_hold_up_no_consumer() {
+    World::run(1, 3, async |world| {
+        world.create_topic("t", 1).await;
+        send(world, "before", 1).await;
+        let group = Str::from("g");
+        let options = ConsumerOptions {
+            group: Some(group.clone()),
+            reset: Some(OffsetSpec::Earliest),
+            auto_commit: None,
+            ..Default::default()
+        };
+        let client = world.client();
+        let mut consumer = Consumer::new(client.clone(), options);
+        consumer.subscribe(["t", "missing"].map(Str::from)).unwrap();
+        assert_eq!(read(&mut consumer).await.unwrap(), "before0");
+        let coordinator = client.coordinator(CoordinatorKind::Group, &group).await.unwrap();
+        let (leader, _) = client.cluster().leader("t", 0).unwrap();
+        let mut others = Vec::from_iter(client.cluster().brokers.keys().copied());
+        others.retain(|id| ![coordinator, leader].contains(id));
+        world.silence(others[0]);
+        for _ in 0..30 {
+            let poll = consumer.poll(Duration::from_secs(1));
+            assert_eq!(world.env.timeout(Duration::from_secs(2), poll).await.unwrap().unwrap(), []);
+        }
+        // Each commit looks for the coordinator, and may ask the silent broker first.
+        for offset in [0, 1].repeat(10) {
+            consumer.seek(&TopicPartition::new("t", 0), offset).unwrap();
+            world.env.timeout(Duration::from_secs(15), consumer.commit()).await.unwrap().unwrap();
         }
     });
 }
