@@ -136,9 +136,16 @@ pub(crate) fn recover_10(count: u32) {
     sim.block_on(async {
         let mut broker = sim.node(BROKER);
         let mut answer = Vec::new();
-        for _ in 0..count {
+        for run in 0..count {
             let (_node, mut stream) = connect(broker, &client, layers(10, &[])).await;
             exchange(&mut stream, &produce, &mut answer).await;
+            // The last partition's index, error code and base offset. The offset shows that the earlier records were recovered.
+            let accepted =
+                [&9_i32.to_be_bytes()[..], &[0, 0], &i64::from(run).to_be_bytes()].concat();
+            assert!(
+                answer.windows(accepted.len()).any(|bytes| bytes == accepted),
+                "run {run} must continue the log"
+            );
             sim.kill(BROKER);
             broker = sim.restart(BROKER);
         }

@@ -82,8 +82,8 @@ impl PartitionReader {
     /// Warns that the loss which the caller is about to report rests on the leader's word alone ([`CursorEvent::Unproven`]).
     pub fn warn_of_unproven_loss(&self) {
         tracing::warn!(
-            "compaction has removed all batches of {} that could confirm the truncation that its leader reports. If there was no unclean \
-             election or restore, nothing is lost: a replica that was copied after the compaction reports the same",
+            "compaction has removed all batches of {} that could confirm the truncation that its leader reports. A replica that was \
+             copied after the compaction reports the same without a loss, so check for an unclean election, a restore or a replaced disk",
             self.partition
         );
     }
