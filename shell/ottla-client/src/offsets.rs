@@ -14,7 +14,8 @@ use ottla_protocol::messages::offset_fetch_request::{
 use ottla_protocol::messages::{
     ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::private_fields::ReliableEpoch;
+use ottla_protocol::{ErrorCode, RawTaggedField, Str};
 
 use crate::client::{Client, CoordinatorKind, Lane, Target};
 use crate::error::{Error, Result};
@@ -90,6 +91,13 @@ pub struct ConsumedOffsets {
 impl Default for Committer {
     fn default() -> Committer {
         Committer { generation: -1, member_id: Str::default(), instance_id: None }
+    }
+}
+
+impl Committed {
+    /// The tagged fields of its partition in a request that commits it.
+    pub(crate) fn tagged_fields(&self) -> Vec<RawTaggedField> {
+        Vec::from_iter((self.leader_epoch >= 0).then(ReliableEpoch::field))
     }
 }
 
@@ -231,6 +239,8 @@ pub(crate) struct CommittedReader {
     pub(crate) is_stable: bool,
     /// Return UNSTABLE_OFFSET_COMMIT to the caller at once, instead of waiting for the transaction.
     pub(crate) tells_unstable: bool,
+    /// Return the leader epoch -1 unless the commit had the field [`ReliableEpoch`].
+    pub(crate) needs_reliable_epochs: bool,
 }
 
 /// Reads the committed offsets of a group, in these partitions or in all with `None`. Partitions without a committed
@@ -268,6 +278,9 @@ async fn committed_once<E: Env>(
     let version = client.version::<OffsetFetchRequest>(target).await?;
     let mut request = OffsetFetchRequest {
         require_stable: reader.is_stable && version >= 7,
+        unknown_tagged_fields: Vec::from_iter(
+            (reader.needs_reliable_epochs && version >= 8).then(ReliableEpoch::question),
+        ),
         ..OffsetFetchRequest::default()
     };
     if version >= 8 {
@@ -293,12 +306,13 @@ async fn committed_once<E: Env>(
         request.topics = grouped.map(|topics| topics.into_iter().map(topic).collect());
     }
     let response = client.call(target, Lane::default(), &request, Duration::ZERO).await?;
-    committed_in(response, group)
+    committed_in(response, group, reader)
 }
 
 fn committed_in(
     response: OffsetFetchResponse,
     group: &Str,
+    reader: &CommittedReader,
 ) -> Result<BTreeMap<TopicPartition, Committed>> {
     let doing = || format!("read the offsets of group \"{group}\"");
     Error::check(response.error_code, doing, None)?;
@@ -312,10 +326,13 @@ fn committed_in(
         }
         Ok::<(), Error>(())
     };
+    let epoch_of = |epoch: i32, fields: &[RawTaggedField]| {
+        if !reader.needs_reliable_epochs || ReliableEpoch::is_among(fields) { epoch } else { -1 }
+    };
     for topic in response.topics {
         for p in topic.partitions {
             let offset = p.committed_offset;
-            let epoch = p.committed_leader_epoch;
+            let epoch = epoch_of(p.committed_leader_epoch, &p.unknown_tagged_fields);
             add(&topic.name, p.partition_index, p.error_code, offset, epoch, p.metadata)?;
         }
     }
@@ -324,7 +341,7 @@ fn committed_in(
         for topic in answered.topics {
             for p in topic.partitions {
                 let offset = p.committed_offset;
-                let epoch = p.committed_leader_epoch;
+                let epoch = epoch_of(p.committed_leader_epoch, &p.unknown_tagged_fields);
                 add(&topic.name, p.partition_index, p.error_code, offset, epoch, p.metadata)?;
             }
         }
@@ -348,7 +365,7 @@ pub(crate) async fn commit<E: Env>(
             committed_offset: committed.offset,
             committed_leader_epoch: committed.leader_epoch,
             committed_metadata: Some(committed.metadata.clone()),
-            ..OffsetCommitRequestPartition::default()
+            unknown_tagged_fields: committed.tagged_fields(),
         });
     }
     let topics = topics.into_iter();

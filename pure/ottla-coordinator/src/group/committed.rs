@@ -14,6 +14,8 @@ pub struct CommittedOffset {
     pub offset: i64,
     /// -1 if unknown.
     pub leader_epoch: i32,
+    /// The client has said that `leader_epoch` is that of the record before `offset`.
+    pub has_reliable_epoch: bool,
     pub metadata: Str,
     pub commit_timestamp_ms: i64,
     /// Set if the client asked for a retention time, which only old versions of OffsetCommit can do.

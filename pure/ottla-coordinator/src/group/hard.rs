@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::messages::OffsetCommitValue;
-use ottla_protocol::private_fields::RemovedUnread;
+use ottla_protocol::private_fields::{ReliableEpoch, RemovedUnread};
 use ottla_protocol::{Str, Uuid};
 
 use crate::group::committed::{CommittedOffset, ShardOffsets};
@@ -211,6 +211,7 @@ fn committed(record_offset: i64, value: &OffsetCommitValue) -> CommittedOffset {
         record_offset,
         offset: value.offset,
         leader_epoch: value.leader_epoch.max(-1),
+        has_reliable_epoch: ReliableEpoch::is_among(&value.unknown_tagged_fields),
         metadata: value.metadata.detach(),
         commit_timestamp_ms: value.commit_timestamp,
         expire_timestamp_ms: Some(value.expire_timestamp).filter(|ms| *ms != -1),

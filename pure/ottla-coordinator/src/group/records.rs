@@ -1,5 +1,5 @@
 //! Encodes and decodes the records of `__consumer_offsets`, byte for byte as Kafka 4 writes them. The only
-//! exceptions are two tagged fields of an offset: [`OffsetExpiry`] and [`RemovedUnread`].
+//! exceptions are three tagged fields of an offset: [`OffsetExpiry`], [`RemovedUnread`] and [`ReliableEpoch`].
 //!
 //! A key is the record type (i16) and the key message in version 0. A value is its version (i16) and the message in
 //! that version.
@@ -9,7 +9,7 @@ use ottla_protocol::messages::group_metadata_value::MemberMetadata;
 use ottla_protocol::messages::{
     GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
 };
-use ottla_protocol::private_fields::{OffsetExpiry, RemovedUnread};
+use ottla_protocol::private_fields::{OffsetExpiry, ReliableEpoch, RemovedUnread};
 use ottla_protocol::{Decoder, Encoder, Message, RawTaggedField, Str};
 
 use crate::group::committed::CommittedOffset;
@@ -120,14 +120,17 @@ pub(crate) fn offset_commit(
         metadata: offset.metadata.clone(),
         commit_timestamp: offset.commit_timestamp_ms,
         topic_id: offset.topic_id,
-        unknown_tagged_fields: expiry
-            .into_iter()
-            .chain(removed_if_any(offset.removed_unread))
-            .collect(),
+        unknown_tagged_fields: expiry.into_iter().chain(readable_fields(offset)).collect(),
         ..Default::default()
     };
     let value = encode(OFFSET_COMMIT_VERSION, &value, OFFSET_COMMIT_VERSION);
     CoordinatorRecord { key: offset_key(group, topic, partition), value: Some(value) }
+}
+
+/// The tagged fields of an offset for which a client can ask, in the order of their tags.
+pub(crate) fn readable_fields(offset: &CommittedOffset) -> impl Iterator<Item = RawTaggedField> {
+    let reliable = offset.has_reliable_epoch.then(ReliableEpoch::field);
+    removed_if_any(offset.removed_unread).into_iter().chain(reliable)
 }
 
 pub(crate) fn removed_if_any(offsets: u64) -> Option<RawTaggedField> {

@@ -7,6 +7,7 @@ use ottla_protocol::messages::OffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use ottla_protocol::private_fields::ReliableEpoch;
 use ottla_protocol::{Str, Uuid};
 
 use crate::world::{World, settings, sync_request};
@@ -95,6 +96,23 @@ fn a_consumer_leaves_the_same_records_as_in_kafka() {
     ];
     let expected = expected.map(|(key, value)| CoordinatorRecord { key, value: Some(value) });
     assert_eq!(world.log, expected);
+}
+
+/// The sample of the tagged field 10063, which only Ottla writes.
+#[test]
+fn a_reliable_epoch_is_stored_with_its_offset() {
+    let mut world = World::new(settings());
+    world.now.wall_ms = 0x0000_01a2_0495_860f;
+    let mut request = commit_request();
+    request.generation_id_or_member_epoch = -1;
+    request.member_id = Str::default();
+    request.topics[0].partitions[1].unknown_tagged_fields = vec![ReliableEpoch::field()];
+    let token = world.token();
+    let log_starts = Default::default();
+    world.handle(ShardCommand::OffsetCommit { token, version: 10, request, log_starts });
+    let expected = hex("0004 0000000000000003 00000000 01 000001a20495860f \
+                        02 00 10 c026e05bd7b049e58f013a1963162f7e cf4e 00");
+    assert_eq!(world.log.last().unwrap().value, Some(expected));
 }
 
 fn commit_request() -> OffsetCommitRequest {

@@ -739,6 +739,35 @@ impl RemovedUnread {
     }
 }
 
+/// The leader epoch of a committed offset is that of the record before it. Up to 0.6.0, the Rust consumer kept its epoch when it sought
+/// forward, and such a commit looks like one of a truncated log. So it checks the log only against epochs with this field (ADR 71).
+#[derive(Debug)]
+pub enum ReliableEpoch {}
+
+impl ReliableEpoch {
+    pub const TAG: u32 = 10063;
+
+    #[inline]
+    pub fn field() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_among(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+}
+
 /// The first offset that a share group has not finished. The stored start offset is one write older, so it may be lower. The field
 /// is left out if the two are equal.
 #[derive(Debug)]

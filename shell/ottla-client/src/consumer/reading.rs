@@ -253,7 +253,12 @@ impl<E: Env> Consumer<E> {
         };
         let is_member = member.is_some();
         let is_stable = self.reads_committed();
-        let reader = CommittedReader { member, is_stable, tells_unstable: true };
+        let reader = CommittedReader {
+            member,
+            is_stable,
+            tells_unstable: true,
+            needs_reliable_epochs: true,
+        };
         let found = offsets::committed(&self.client, group, Some(partitions), &reader).await;
         match found {
             Err(error) if error.code() == Some(ErrorCode::UnstableOffsetCommit) => Ok(None),

@@ -205,7 +205,7 @@ impl<E: Env> TransactionLink<E> {
                 committed_offset: committed.offset,
                 committed_leader_epoch: committed.leader_epoch,
                 committed_metadata: Some(committed.metadata.clone()),
-                ..Default::default()
+                unknown_tagged_fields: committed.tagged_fields(),
             });
         }
         let topics = topics.into_iter().map(|(name, partitions)| TxnOffsetCommitRequestTopic {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_client::client::CoordinatorKind;
+use ottla_client::client::{CoordinatorKind, Lane, Target};
 use ottla_client::offsets::Committed;
 use ottla_client::{
     Admin, Consumer, ConsumerOptions, NewTopic, OffsetSpec, Producer, ProducerOptions,
@@ -10,6 +10,10 @@ use ottla_client::{
 };
 use ottla_env::Env;
 use ottla_env::sim::SimEnv;
+use ottla_protocol::messages::OffsetCommitRequest;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::world::{World, value};
@@ -175,6 +179,40 @@ fn a_committed_epoch_that_the_log_has_never_had_is_ignored() {
         let mut consumer = consumer(world, Some(OffsetSpec::Earliest));
         consumer.commit_offsets(&[(TopicPartition::new("t", 0), committed)].into()).await.unwrap();
         assert_eq!(read(&mut consumer).await.unwrap(), "old1");
+    });
+}
+
+#[test]
+fn a_stale_epoch_that_an_older_consumer_has_committed_causes_no_replay() {
+    World::run(1, 3, async |world| {
+        world.create_topic("t", 1).await;
+        send(world, "read", 1).await;
+        let partitions = Admin::new(world.client()).describe_topic(&"t".into()).await.unwrap();
+        let leader = partitions.partitions[0].replicas[0];
+        world.kill(leader);
+        send(world, "skipped", 2).await;
+        world.restart(leader).await;
+        send(world, "new", 1).await;
+
+        // What release 0.6.0 sent after it had read one record and sought forward.
+        let partitions = vec![OffsetCommitRequestPartition {
+            committed_offset: 3,
+            committed_leader_epoch: 0,
+            ..Default::default()
+        }];
+        let topic = OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() };
+        let request =
+            OffsetCommitRequest { group_id: "g".into(), topics: vec![topic], ..Default::default() };
+        let mut consumer = consumer(world, Some(OffsetSpec::Earliest));
+        let partition = [TopicPartition::new("t", 0)];
+        assert!(consumer.committed(&partition).await.unwrap().is_empty());
+        let client = world.client();
+        let coordinator = client.coordinator(CoordinatorKind::Group, &"g".into()).await.unwrap();
+        let target = Target::Broker(coordinator);
+        client.call(target, Lane::default(), &request, Duration::ZERO).await.unwrap();
+
+        assert_eq!(consumer.committed(&partition).await.unwrap()[&partition[0]].leader_epoch, 0);
+        assert_eq!(read(&mut consumer).await.unwrap(), "new0");
     });
 }
 

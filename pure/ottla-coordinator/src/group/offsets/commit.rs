@@ -7,6 +7,7 @@ use ottla_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use ottla_protocol::private_fields::ReliableEpoch;
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::group::classic::GroupState;
@@ -171,6 +172,7 @@ fn append_commits(hard: &Hard, step: &mut GroupStep, commit: &Commit) {
                 record_offset: -1,
                 offset: partition.committed_offset,
                 leader_epoch: partition.committed_leader_epoch.max(-1),
+                has_reliable_epoch: ReliableEpoch::is_among(&partition.unknown_tagged_fields),
                 metadata: partition.committed_metadata.clone().unwrap_or_default(),
                 commit_timestamp_ms: step.now.wall_ms,
                 expire_timestamp_ms,

@@ -12,7 +12,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::group::committed::CommittedOffset;
 use crate::group::hard::{Hard, StoredGroup};
-use crate::group::records::removed_if_any;
+use crate::group::records::readable_fields;
 
 /// Returned if no offset was committed.
 const INVALID_OFFSET: i64 = -1;
@@ -103,7 +103,7 @@ fn found(partition_index: i32, offset: &CommittedOffset) -> OffsetFetchResponseP
         committed_offset: offset.offset,
         committed_leader_epoch: offset.leader_epoch,
         metadata: Some(offset.metadata.clone()),
-        unknown_tagged_fields: Vec::from_iter(removed_if_any(offset.removed_unread)),
+        unknown_tagged_fields: readable_fields(offset).collect(),
         ..Default::default()
     }
 }

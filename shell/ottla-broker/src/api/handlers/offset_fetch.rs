@@ -19,7 +19,6 @@ use ottla_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use ottla_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use ottla_protocol::private_fields::RemovedUnread;
 use ottla_protocol::{ApiKey, ErrorCode, Str, Uuid};
 
 use crate::api::access::RequestAccess;
@@ -51,11 +50,12 @@ pub(crate) async fn handle<E: Env>(
                 Err(error) => failed(group.group_id, error),
             });
         }
-        if !RemovedUnread::is_asked(&request.unknown_tagged_fields) {
-            let topics = groups.iter_mut().flat_map(|group| &mut group.topics);
-            topics
-                .flat_map(|topic| &mut topic.partitions)
-                .for_each(|one| one.unknown_tagged_fields.clear());
+        // A client gets only those of Ottla's own fields for which it has asked.
+        let asked = &request.unknown_tagged_fields;
+        let topics = groups.iter_mut().flat_map(|group| &mut group.topics);
+        for partition in topics.flat_map(|topic| &mut topic.partitions) {
+            let fields = &mut partition.unknown_tagged_fields;
+            fields.retain(|field| asked.iter().any(|question| question.tag == field.tag));
         }
         return OffsetFetchResponse { groups, ..Default::default() };
     }

@@ -96,7 +96,7 @@ fn name(
         committed_offset: partition.committed_offset,
         committed_leader_epoch: partition.committed_leader_epoch,
         committed_metadata: partition.committed_metadata.clone(),
-        ..Default::default()
+        unknown_tagged_fields: partition.unknown_tagged_fields.clone(),
     });
     Ok(OffsetCommitRequestTopic {
         name: known.name.clone(),
