@@ -25,6 +25,8 @@ pub(super) struct AssignedPartition {
     pub(super) is_unreadable: bool,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
+    /// The group's offset, which needs no further commit. It is forgotten when the log has changed, because the same offset then
+    /// follows other records. Without a new commit, each later member would go back again.
     pub(super) committed: Option<i64>,
 }
 

@@ -246,6 +246,7 @@ impl<E: Env> Consumer<E> {
                 }
                 tracing::warn!("{partition} goes on at offset {common}: {cause}");
                 cursor.move_to(common);
+                state.committed = None;
             }
             CursorEvent::Rejected(code) if code.is_retriable() => {
                 state.is_unreadable |= code == ErrorCode::KafkaStorageError;
@@ -279,6 +280,7 @@ impl<E: Env> Consumer<E> {
             "{partition} leaves offset {offset}, and goes on at the reset position: {cause}"
         );
         state.reset(spec);
+        state.committed = None;
         Ok(())
     }
 

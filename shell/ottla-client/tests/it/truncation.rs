@@ -91,6 +91,12 @@ fn a_consumer_goes_on_where_the_logs_diverge() {
             let error = read(&mut consumer(world, None)).await.unwrap_err();
             assert_eq!(error.code(), Some(ErrorCode::OffsetOutOfRange));
             assert!(error.to_string().contains("offsets 2 to 2"), "{error}");
+
+            // The new log may reach the committed offset again, with another epoch.
+            let mut next = consumer(world, Some(OffsetSpec::Latest));
+            assert_eq!(read(&mut next).await.unwrap(), expected);
+            next.commit().await.unwrap();
+            assert_eq!(read(&mut consumer(world, None)).await.unwrap(), "");
         });
     }
 }
