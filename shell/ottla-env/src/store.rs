@@ -38,6 +38,11 @@ pub trait Store: Send + Sync + 'static {
         after: Option<&'a str>,
         limit: usize,
     ) -> StoreCall<'a, Vec<StoredObject>>;
+    /// The names of the folders at the top of the store, without a slash and in any order.
+    fn list_folders(&self) -> StoreCall<'_, Vec<String>> {
+        let error = StoreError::new(StoreFault::Unusable, "this store cannot list its folders");
+        Box::pin(std::future::ready(Err(error)))
+    }
     /// Deletes objects. A missing one is no error.
     fn delete<'a>(&'a self, names: &'a [String]) -> StoreCall<'a, ()>;
     /// Begins an object that is too large for memory.

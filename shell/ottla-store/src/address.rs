@@ -8,7 +8,7 @@ use ottla_env::os::{FolderStore, OsEnv};
 use ottla_env::store::Store;
 use percent_encoding::percent_decode_str;
 
-use crate::bucket::CloudBucket;
+use crate::bucket::{BucketClients, CloudBucket};
 use crate::clouds::{CLOUDS, Cloud, PART_RETRIED_FOR, REQUEST_RETRIED_FOR};
 use crate::failure::FailureWords;
 use crate::transport::StoreTransport;
@@ -20,10 +20,11 @@ use crate::variables::StoreVariables;
 /// # Errors
 /// If the URL or the variables are wrong. The message tells the user what to change.
 pub fn open(env: &OsEnv, url: &str, variables: &StoreVariables) -> Result<Arc<dyn Store>, String> {
-    open_with(url, variables, &|path| FolderStore::new(env.clone(), path))
+    open_with(url, variables, &|path| FolderStore::new(env.clone(), path), &|url| url)
 }
 
-/// Like [`open`], for objects that other programs read. The files of a folder follow the umask.
+/// Like [`open`], for objects that other programs read. The files of a folder follow the umask, and the store's URL has a form
+/// that those programs know.
 pub fn open_shared(
     env: &OsEnv,
     url: &str,
@@ -34,7 +35,23 @@ pub fn open_shared(
     }) {
         return Err("other programs cannot read a URL with an empty folder name or a #; is a variable in it empty?".to_owned());
     }
-    open_with(url, variables, &|path| FolderStore::new(env.clone(), resolved(&path)).shared())
+    let folder = |path: PathBuf| FolderStore::new(env.clone(), resolved(&path)).shared();
+    open_with(url, variables, &folder, &|url| hadoop_url(&url, variables).unwrap_or(url))
+}
+
+/// Hadoop's URL for a place in Azure, because Iceberg's readers do not know `az://`. `None` for another cloud.
+fn hadoop_url(url: &str, variables: &StoreVariables) -> Option<String> {
+    let rest = url.strip_prefix("az://")?;
+    let (container, prefix) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let account = variables.get("AZURE_STORAGE_ACCOUNT_NAME")?;
+    // A national cloud has another domain.
+    let domain = variables
+        .get("AZURE_STORAGE_ENDPOINT")
+        .and_then(|endpoint| endpoint.split_once(".blob.")?.1.split([':', '/']).next());
+    Some(format!(
+        "abfss://{container}@{account}.dfs.{}{prefix}",
+        domain.unwrap_or("core.windows.net")
+    ))
 }
 
 /// Resolves each `..` and each link, because this path is stored for readers, and one folder must have one name.
@@ -49,6 +66,7 @@ fn open_with(
     url: &str,
     variables: &StoreVariables,
     at: &dyn Fn(PathBuf) -> FolderStore,
+    rename: &dyn Fn(String) -> String,
 ) -> Result<Arc<dyn Store>, String> {
     let folder = |path: &str| {
         let path =
@@ -65,7 +83,10 @@ fn open_with(
         return folder(url);
     };
     match CLOUDS.iter().find(|cloud| cloud.scheme == scheme) {
-        Some(cloud) => bucket(cloud, rest, variables),
+        Some(cloud) => {
+            let bucket = bucket(cloud, rest, variables)?;
+            Ok(Arc::new(CloudBucket { url: rename(bucket.url), ..bucket }))
+        }
         None if scheme == "file" && rest.starts_with('/') => {
             folder(&percent_decode_str(rest).decode_utf8().map_err(|error| error.to_string())?)
         }
@@ -74,7 +95,7 @@ fn open_with(
     }
 }
 
-fn bucket(cloud: &Cloud, rest: &str, variables: &StoreVariables) -> Result<Arc<dyn Store>, String> {
+fn bucket(cloud: &Cloud, rest: &str, variables: &StoreVariables) -> Result<CloudBucket, String> {
     let Cloud { scheme, usual_keys, .. } = cloud;
     if rest.contains(['@', '?']) {
         return Err(format!("the URL of a store has no login and no query; set {usual_keys}"));
@@ -101,20 +122,27 @@ fn bucket(cloud: &Cloud, rest: &str, variables: &StoreVariables) -> Result<Arc<d
     }
     let words = FailureWords { keys: usual_keys, secrets: variables.secrets(cloud.prefix) };
     let transport = StoreTransport::new(variables)?;
-    let client = |retried_for| {
+    let client = |variables: &StoreVariables, retried_for| {
         let client = (cloud.build)(name, variables, transport.clone(), retried_for);
         client.map_err(|error| format!("{url}: {}", words.hidden(&error.to_string())))
     };
-    let objects = client(REQUEST_RETRIED_FOR)?;
-    let uploads = client(PART_RETRIED_FOR)?;
-    Ok(Arc::new(CloudBucket {
+    let clients_with = |variables: &StoreVariables| {
+        let objects = client(variables, REQUEST_RETRIED_FOR)?;
+        Ok::<_, String>(BucketClients { objects, uploads: client(variables, PART_RETRIED_FOR)? })
+    };
+    let clients = clients_with(variables)?;
+    let checksum_clients = (*scheme == "s3")
+        .then(|| clients_with(&variables.with("AWS_CHECKSUM_ALGORITHM", "sha256")))
+        .transpose()?;
+    Ok(CloudBucket {
         url,
-        objects,
-        uploads,
+        clients,
+        checksum_clients,
+        needs_checksums: Arc::default(),
         prefix,
         words,
         reads_tails: cloud.reads_tails,
-    }))
+    })
 }
 
 const ENDPOINTS: [&str; 5] = [

@@ -1,6 +1,7 @@
 //! A prefix in a cloud's bucket as a [`Store`].
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -12,13 +13,15 @@ use ottla_env::store::{
     ObjectPart, Store, StoreCall, StoreError, StoreFault, StoreUpload, StoredObject,
 };
 
-use crate::failure::FailureWords;
+use crate::failure::{FailureWords, asks_for_checksum};
 
 pub(crate) struct CloudBucket {
     pub(crate) url: String,
-    pub(crate) objects: Arc<dyn ObjectStore>,
-    /// A client for the same bucket that retries for longer, for multipart uploads.
-    pub(crate) uploads: Arc<dyn ObjectStore>,
+    pub(crate) clients: BucketClients,
+    /// Clients that send a checksum with each write, if the cloud has that choice. Some servers of S3 reject a checksum, so they are
+    /// used only once the store has asked for one.
+    pub(crate) checksum_clients: Option<BucketClients>,
+    pub(crate) needs_checksums: Arc<AtomicBool>,
     /// The prefix of all object names. It is empty, or ends with a slash.
     pub(crate) prefix: String,
     pub(crate) words: FailureWords,
@@ -26,7 +29,20 @@ pub(crate) struct CloudBucket {
     pub(crate) reads_tails: bool,
 }
 
+pub(crate) struct BucketClients {
+    pub(crate) objects: Arc<dyn ObjectStore>,
+    /// A client for the same bucket that retries for longer, for multipart uploads.
+    pub(crate) uploads: Arc<dyn ObjectStore>,
+}
+
 impl CloudBucket {
+    fn writers(&self) -> &BucketClients {
+        match &self.checksum_clients {
+            Some(clients) if self.needs_checksums.load(Ordering::Relaxed) => clients,
+            _ => &self.clients,
+        }
+    }
+
     fn path(&self, name: &str) -> Result<Path, StoreError> {
         Path::parse(format!("{}{name}", self.prefix))
             .map_err(|error| StoreError::new(StoreFault::Unusable, error.to_string()))
@@ -34,8 +50,27 @@ impl CloudBucket {
 
     fn write<'a>(&'a self, name: &'a str, bytes: Bytes, mode: PutMode) -> StoreCall<'a, ()> {
         Box::pin(async move {
-            let written = self.objects.put_opts(&self.path(name)?, bytes.into(), mode.into()).await;
-            written.map(drop).map_err(|error| self.words.of(&error))
+            let path = self.path(name)?;
+            let put = async || {
+                let objects = &self.writers().objects;
+                objects.put_opts(&path, bytes.clone().into(), mode.clone().into()).await
+            };
+            let mut written = put().await;
+            if written.as_ref().is_err_and(asks_for_checksum) {
+                self.needs_checksums.store(true, Ordering::Relaxed);
+                written = put().await;
+            }
+            written.map(drop).map_err(|error| {
+                let mut failure = self.words.of(&error);
+                // Any other write gets the status 409 only from a conflict with a concurrent one, and may be repeated.
+                if mode == PutMode::Create
+                    && failure.fault == StoreFault::Failed
+                    && matches!(error, object_store::Error::AlreadyExists { .. })
+                {
+                    failure.fault = StoreFault::Exists;
+                }
+                failure
+            })
         })
     }
 
@@ -45,11 +80,16 @@ impl CloudBucket {
             ObjectPart::Span(span) => Some(GetRange::Bounded(span)),
             ObjectPart::Tail(bytes) if self.reads_tails => Some(GetRange::Suffix(bytes)),
             ObjectPart::Tail(bytes) => {
-                let start = self.objects.head(path).await?.size.saturating_sub(bytes);
+                let start = self.clients.objects.head(path).await?.size.saturating_sub(bytes);
                 (start > 0).then_some(GetRange::Offset(start))
             }
         };
-        self.objects.get_opts(path, GetOptions::new().with_range(range)).await?.bytes().await
+        self.clients
+            .objects
+            .get_opts(path, GetOptions::new().with_range(range))
+            .await?
+            .bytes()
+            .await
     }
 }
 
@@ -81,8 +121,10 @@ impl Store for CloudBucket {
         Box::pin(async move {
             let folder = self.path(folder)?;
             let listing = match after {
-                Some(after) => self.objects.list_with_offset(Some(&folder), &self.path(after)?),
-                None => self.objects.list(Some(&folder)),
+                Some(after) => {
+                    self.clients.objects.list_with_offset(Some(&folder), &self.path(after)?)
+                }
+                None => self.clients.objects.list(Some(&folder)),
             };
             // Filter the listing here too. `object_store` strips the slash from a folder marker, whose name may then equal the last
             // name of the previous page. And some stores, such as Azurite, ignore the start offset.
@@ -104,10 +146,19 @@ impl Store for CloudBucket {
         })
     }
 
+    fn list_folders(&self) -> StoreCall<'_, Vec<String>> {
+        Box::pin(async move {
+            let listed = self.clients.objects.list_with_delimiter(Some(&self.path("")?)).await;
+            let folders = listed.map_err(|error| self.words.of(&error))?.common_prefixes;
+            Ok(folders.iter().filter_map(Path::filename).map(str::to_owned).collect())
+        })
+    }
+
     fn delete<'a>(&'a self, names: &'a [String]) -> StoreCall<'a, ()> {
         Box::pin(async move {
             let paths: Result<Vec<Path>, _> = names.iter().map(|name| self.path(name)).collect();
-            let mut outcomes = self.objects.delete_stream(stream::iter(paths?).map(Ok).boxed());
+            let mut outcomes =
+                self.clients.objects.delete_stream(stream::iter(paths?).map(Ok).boxed());
             while let Some(outcome) = outcomes.next().await {
                 match outcome {
                     Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
@@ -120,9 +171,11 @@ impl Store for CloudBucket {
 
     fn begin_upload<'a>(&'a self, name: &'a str) -> StoreCall<'a, Box<dyn StoreUpload>> {
         Box::pin(async move {
-            let begun = self.uploads.put_multipart(&self.path(name)?).await;
+            let begun = self.writers().uploads.put_multipart(&self.path(name)?).await;
             let parts = begun.map_err(|error| self.words.of(&error))?;
-            Ok(Box::new(CloudUpload { parts, words: self.words.clone() }) as Box<dyn StoreUpload>)
+            let needs_checksums = Arc::clone(&self.needs_checksums);
+            let upload = CloudUpload { parts, words: self.words.clone(), needs_checksums };
+            Ok(Box::new(upload) as Box<dyn StoreUpload>)
         })
     }
 }
@@ -130,18 +183,30 @@ impl Store for CloudBucket {
 struct CloudUpload {
     parts: Box<dyn MultipartUpload>,
     words: FailureWords,
+    /// An upload cannot begin to send checksums, so this is for the caller's next attempt.
+    needs_checksums: Arc<AtomicBool>,
 }
 
 impl StoreUpload for CloudUpload {
     fn put_part(&mut self, bytes: Bytes) -> StoreCall<'static, ()> {
         let part = self.parts.put_part(bytes.into());
         let words = self.words.clone();
-        Box::pin(async move { part.await.map_err(|error| words.of(&error)) })
+        let needs_checksums = Arc::clone(&self.needs_checksums);
+        Box::pin(async move {
+            part.await.map_err(|error| {
+                needs_checksums.fetch_or(asks_for_checksum(&error), Ordering::Relaxed);
+                words.of(&error)
+            })
+        })
     }
 
     fn complete(mut self: Box<Self>) -> StoreCall<'static, ()> {
         Box::pin(async move {
             let completed = self.parts.complete().await;
+            if completed.is_err() {
+                // The caller no longer has the upload, whose parts would keep their space.
+                let _first_error_counts = self.parts.abort().await;
+            }
             completed.map(drop).map_err(|error| self.words.of(&error))
         })
     }

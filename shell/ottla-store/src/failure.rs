@@ -14,11 +14,9 @@ pub(crate) struct FailureWords {
 
 impl FailureWords {
     pub(crate) fn of(&self, error: &Error) -> StoreError {
-        let first: &(dyn std::error::Error + 'static) = error;
-        let causes = || std::iter::successors(Some(first), |error| (*error).source());
-        let request = causes().find_map(|cause| cause.downcast_ref::<RetryError>());
-        let Some((request, status)) = request.and_then(|one| Some((one, one.status()?))) else {
-            let cause = causes().last().unwrap_or(first).to_string();
+        let Some((request, status)) = request_of(error).and_then(|one| Some((one, one.status()?)))
+        else {
+            let cause = causes(error).last().unwrap_or(error).to_string();
             return StoreError::new(StoreFault::Failed, self.hidden(&cause));
         };
         let body = request.body().unwrap_or_default();
@@ -42,9 +40,6 @@ impl FailureWords {
                 (StoreFault::Denied, format!(" (check {}, and their rights)", self.keys))
             }
             (404, _) => (StoreFault::Missing, String::new()),
-            _ if matches!(error, Error::AlreadyExists { .. }) => {
-                (StoreFault::Exists, String::new())
-            }
             _ => (StoreFault::Failed, String::new()),
         };
         StoreError::new(fault, text + &advice)
@@ -54,6 +49,24 @@ impl FailureWords {
         let secrets = self.secrets.iter().filter(|secret| secret.len() >= SECRET_BYTES_MIN);
         secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "[hidden]"))
     }
+}
+
+/// Whether the store has refused a write because it has no checksum, as S3 does in a bucket with a default retention of Object Lock.
+pub(crate) fn asks_for_checksum(error: &Error) -> bool {
+    request_of(error).is_some_and(|request| {
+        let body = request.body().unwrap_or_default().to_ascii_lowercase();
+        request.status().is_some_and(|status| status == 400)
+            && ["content-md5", "x-amz-checksum"].iter().any(|header| body.contains(header))
+    })
+}
+
+fn request_of(error: &Error) -> Option<&RetryError> {
+    causes(error).find_map(|cause| cause.downcast_ref())
+}
+
+fn causes(error: &Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    let first: &(dyn std::error::Error + 'static) = error;
+    std::iter::successors(Some(first), |error| (*error).source())
 }
 
 /// The text of an element of an error in XML.

@@ -18,6 +18,13 @@ impl StoreVariables {
         StoreVariables(all.into_iter().filter(|(_, value)| !value.is_empty()).collect())
     }
 
+    /// Adds a variable, unless it is set.
+    pub(crate) fn with(&self, name: &str, value: &str) -> StoreVariables {
+        let mut variables = self.clone();
+        variables.0.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        variables
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }

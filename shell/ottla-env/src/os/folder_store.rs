@@ -106,6 +106,21 @@ impl Store for FolderStore {
         })
     }
 
+    fn list_folders(&self) -> StoreCall<'_, Vec<String>> {
+        let root = self.root.clone();
+        blocking(move || {
+            let mut names = Vec::new();
+            for entry in if_any(fs::read_dir(root)).map_err(failure)?.into_iter().flatten() {
+                let entry = entry.map_err(failure)?;
+                let target = if_any(fs::metadata(entry.path())).map_err(failure)?;
+                if target.is_some_and(|target| target.is_dir()) && entry.file_name() != UNFINISHED {
+                    names.push(entry.file_name().to_string_lossy().into_owned());
+                }
+            }
+            Ok(names)
+        })
+    }
+
     fn delete<'a>(&'a self, names: &'a [String]) -> StoreCall<'a, ()> {
         let paths = Vec::from_iter(names.iter().map(|name| self.root.join(name)));
         let unfinished = self.root.join(UNFINISHED);

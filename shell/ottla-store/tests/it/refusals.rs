@@ -109,3 +109,15 @@ fn a_full_store_says_so() {
     });
     run.unwrap();
 }
+
+#[test]
+fn other_programs_get_a_url_of_azure_that_they_know() {
+    let run = os::run(Some(1), async |env| {
+        let variables = variables(refuse_with(&env, 403, "AccessDenied").await);
+        let url = |url| ottla_store::open_shared(&env, url, &variables).unwrap().url().to_owned();
+        assert_eq!(url("az://shop/a/b/"), "abfss://shop@account.dfs.core.windows.net/a/b");
+        assert_eq!(url("az://shop"), "abfss://shop@account.dfs.core.windows.net");
+        assert_eq!(url("s3://shop/a"), "s3://shop/a");
+    });
+    run.unwrap();
+}
