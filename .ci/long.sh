@@ -107,6 +107,12 @@ long_lake() {
   must "$xtask" conformance aiokafka --binary "$ottla"
   step needs weed conformance/python/.venv/bin/python conformance/lake/run.py "$ottla" --seed "$seed" --topics 40 --java
   step needs weed conformance/python/.venv/bin/python conformance/lake/run.py "$ottla" --kafka 4.4.0
+  local runtime=iceberg-spark-runtime-4.1_2.13 version=1.12.0
+  must conformance/python/.venv/bin/pip install --quiet --disable-pip-version-check pyspark==4.1.4
+  must mvn --quiet --batch-mode dependency:copy "-Dartifact=org.apache.iceberg:$runtime:$version" "-DoutputDirectory=$scratch"
+  must "$xtask" released 0.6.0
+  step needs weed conformance/python/.venv/bin/python conformance/lake/catalog.py "$ottla" --spark "$scratch/$runtime-$version.jar" \
+    --old "$("$xtask" released 0.6.0)"
   step env OTTLA_FIRST_SEED="$seed" OTTLA_LAKE_SEEDS=1000 OTTLA_LAKE_COMMITS=10000 cargo test --release --locked -p ottla-lake --test it
 }
 long_keycloak() {

@@ -1,6 +1,6 @@
-"""Measures `ottla lake`: its speed beside a Python script, the bytes of a query for one hour, and its memory.
+"""Measures `ottla lake`: its speed beside a Python script, the bytes of a query for one hour, its memory, and typed JSON beside Avro.
 
-usage: conformance/python/.venv/bin/python bench/lake/goals.py BINARY [speed] [query] [topics] [large]
+usage: conformance/python/.venv/bin/python bench/lake/goals.py BINARY [speed] [query] [typed_json] [topics] [large]
 
 It needs GNU time. `large` needs 20 GB of disk.
 """
@@ -34,6 +34,7 @@ SCHEMA = {"type": "record", "name": "Order", "fields": [{"name": name, "type": o
 MONTH_MS = range(1_700_000_000_000, 1_700_000_000_000 + 30 * 86_400_000)
 RECORDS = 1_000_000
 DISTINCT_ORDERS = 100_003
+COLUMNS = "id:string,customer:long,city:string,sku:string,quantity:long,amount:double,paid:boolean,at:timestamp_ms,coupon:string,note:string"
 
 
 class Load:
@@ -45,26 +46,30 @@ class Load:
         dice = random.Random(1)
         words = [dice.randbytes(3).hex() for _ in range(2000)]
         self.orders = []
+        self.json_orders = []
         for number in range(DISTINCT_ORDERS):
             values = [dice.randbytes(16).hex(), dice.randrange(10**6), dice.choice(words[:50]), dice.choice(words), dice.randrange(9), dice.randrange(10**5) / 100]
             values += [number % 3 > 0, MONTH_MS[number], dice.choice([None, "WINTER"]), " ".join(dice.choices(words, k=18))]
             out = io.BytesIO()
             fastavro.schemaless_writer(out, parsed, dict(zip(TYPES, values, strict=True)))
             self.orders.append(prefix + out.getvalue())
+            # JSON repeats the names, so its note is shorter.
+            order = dict(zip(TYPES, values, strict=True)) | {"note": str(values[-1])[:27]}
+            self.json_orders.append(json.dumps(order, separators=(",", ":")).encode())
 
-    def fill(self, topic: str, count: int) -> None:
+    def fill(self, topic: str, count: int, is_json: bool = False) -> None:
         """The timestamps cover a month."""
         ottla(f"topic create {topic} -p 6 -c retention.ms=-1 -b {self.node.address}")
         producer = Producer({"bootstrap.servers": self.node.address})
-        step_ms = len(MONTH_MS) // count
+        step_ms, orders = len(MONTH_MS) // count, self.json_orders if is_json else self.orders
         for number in range(count):
-            producer.produce(topic, self.orders[number % DISTINCT_ORDERS], b"%d" % number, timestamp=MONTH_MS.start + number * step_ms)
+            producer.produce(topic, orders[number % DISTINCT_ORDERS], b"%d" % number, timestamp=MONTH_MS.start + number * step_ms)
             if number % 50_000 == 0 or number == count - 1:
                 assert producer.flush(LIMIT_SECONDS) == 0
 
-    def copy(self, topics: str, count: int) -> tuple[float, float]:
+    def copy(self, topics: str, count: int, *flags: str) -> tuple[float, float]:
         """Returns the CPU seconds, and the peak of the memory in MiB."""
-        line = ["time", "-f", "%U %S %M", ottla_binary(), "lake", topics, "--to", str(self.lake), "--exit", "-b", self.node.address]
+        line = ["time", "-f", "%U %S %M", ottla_binary(), "lake", topics, "--to", str(self.lake), "--exit", "-b", self.node.address, *flags]
         user, system, kilobytes = map(float, subprocess.run(line, capture_output=True, check=True).stderr.split()[-3:])
         assert sum(open_pyiceberg(str(table)).scan().count() for table in self.lake.glob("[!.]*")) == count
         shutil.rmtree(self.lake)
@@ -95,6 +100,29 @@ def query(load: Load) -> str:
     return f"DuckDB reads {statistics.median(shares):.1%} of the bytes for all columns of an hour, and at most {max(shares):.1%}"
 
 
+def typed_json(load: Load) -> str:
+    bucket = CountingBucket()
+    os.environ.update(bucket.keys)
+    load.fill("avro", RECORDS)
+    load.fill("json", RECORDS, is_json=True)
+    runs = [load.copy("json", RECORDS, "--columns", COLUMNS) for _ in range(3)]
+    rate, mebibytes = RECORDS / statistics.median(seconds for seconds, _ in runs), max(peak for _, peak in runs)
+
+    def read_bytes(topic: str, place: str, flags: str, field: str) -> int:
+        ottla(f"lake {topic} --to s3://bucket/{place} --exit -b {load.node.address} {flags}")
+        before = bucket.moved_bytes
+        assert 490 < open_duckdb().execute(f"SELECT avg({field}) FROM iceberg_scan('s3://bucket/{place}/{topic}')").fetchall()[0][0] < 510
+        return bucket.moved_bytes - before
+
+    avro = read_bytes("avro", "typed", "", "amount")
+    typed = read_bytes("json", "typed", f"--columns {COLUMNS}", "amount")
+    text = read_bytes("json", "text", "", "(kafka_value ->> 'amount')::double")
+    return (
+        f"{rate:,.0f} records of {statistics.mean(map(len, load.json_orders)):.0f} bytes per CPU-second, in {mebibytes:.0f} MiB; "
+        f"an average reads {typed / avro:.2f} times Avro's {avro:,} bytes, and {text / avro:.1f} times without columns"
+    )
+
+
 def topics(load: Load) -> str:
     for number in range(200):
         load.fill(f"many-{number}", 25_000)
@@ -108,7 +136,7 @@ def large(load: Load) -> str:
 
 def main() -> None:
     os.environ["OTTLA"] = sys.argv[1]
-    parts = {part.__name__: part for part in (speed, query, topics, large)}
+    parts = {part.__name__: part for part in (speed, query, typed_json, topics, large)}
     with tempfile.TemporaryDirectory() as folder, Node(folder, SMALL | {"ottla.http.listen": free_addresses(1)[0]}).start() as node:
         load = Load(node)
         for name in sys.argv[2:] or parts:

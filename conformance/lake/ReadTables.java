@@ -58,7 +58,6 @@ public class ReadTables {
         if (value instanceof Float || value instanceof Double) return HexFormat.of().toHexDigits(Double.doubleToLongBits(((Number) value).doubleValue()));
         if (value instanceof OffsetDateTime time) return "utc " + DateTimeUtil.microsFromTimestamptz(time);
         if (value instanceof LocalDateTime time) return "local " + DateTimeUtil.microsFromTimestamp(time);
-        if (value instanceof LocalTime time) return "time " + DateTimeUtil.microsFromTime(time);
         return value instanceof LocalDate ? value.toString() : value;
     }
 }

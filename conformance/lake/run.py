@@ -68,8 +68,6 @@ def canonical(value, hides_empty):
             return f"{value:f}"
         case datetime.datetime():
             return f"{'utc' if value.tzinfo else 'local'} {(value.replace(tzinfo=datetime.UTC) - EPOCH) // MICROSECOND}"
-        case datetime.time():
-            return f"time {(datetime.datetime.combine(EPOCH, value, datetime.UTC) - EPOCH) // MICROSECOND}"
         case datetime.date():
             return value.isoformat()
     return value

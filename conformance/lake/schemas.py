@@ -26,6 +26,7 @@ LONGS = [0, -1, 77, 2**63 - 1, -(2**63)]
 INTS = [0, -5, 2**31 - 1]
 BYTES = [b"", b"\0\xff", b"text"]
 DECIMALS = [decimal.Decimal(text) for text in ("0.00", "-1.28", "12.30", "9" * 36 + ".99", "-" + "9" * 36 + ".99")]
+TIMES_OF_DAY = {datetime.time(0): "00:00:00", datetime.time(23, 59, 59, 999_000): "23:59:59.999"}
 AVRO_SCALARS = [
     *[("boolean", [True, False]), ("int", INTS), ("long", LONGS), ("float", FLOATS), ("double", FLOATS), ("string", TEXTS), ("bytes", BYTES)],
     ({"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 2}, DECIMALS),
@@ -51,7 +52,7 @@ class AvroVersion:
     kind = "AVRO"
 
     def __init__(self, name, version, dice):
-        self.version, self.dice = version, dice
+        self.name, self.version, self.dice = name, version, dice
         schema, self.make, self.cells_of = self.record(name)
         schema["fields"].append({"name": "changing", "type": "string" if version % 2 else "long"})
         schema["fields"].append({"name": "wider", "type": "double" if version == 1 else "float"})
@@ -64,7 +65,7 @@ class AvroVersion:
 
     def cells(self, payload):
         value = fastavro.schemaless_reader(io.BytesIO(payload), self.parsed)
-        return self.cells_of(value) | {"changing_2" if self.version % 2 else "changing": value["changing"], "wider": value["wider"]}
+        return self.cells_of(value) | {"changing_2" if self.version % 2 else "changing": value["changing"], "wider": value["wider"], "kafka_value_type": self.name}
 
     def record(self, path):
         """Like the two methods below, it returns a schema, a maker of values, and the function from a value to its cell."""
@@ -95,7 +96,7 @@ class AvroVersion:
             case 7:
                 return {"type": "enum", "name": path, "symbols": ["A", "B"]}, lambda: dice.choice("AB"), str
         schema, values = fixed.choice(AVRO_SCALARS)
-        return schema, lambda: dice.choice(values), lambda value: value
+        return schema, lambda: dice.choice(values), lambda value: TIMES_OF_DAY[value] if isinstance(value, datetime.time) else value
 
 
 Field = descriptor_pb2.FieldDescriptorProto
@@ -156,7 +157,7 @@ class ProtobufVersion:
         return made if field.is_repeated else made[0]
 
     def cells(self, payload):
-        cells = message_cell(self.root.FromString(payload[1:]))
+        cells = message_cell(self.root.FromString(payload[1:])) | {"kafka_value_type": self.root.DESCRIPTOR.full_name}
         if "next" in cells.get("chain", {}):
             cells["chain"]["next"] = as_json(cells["chain"]["next"])
         if "growing" in cells:

@@ -44,6 +44,13 @@ pub(crate) fn decode<T>(file: &[u8], take: impl Fn(&mut &[u8]) -> Option<T>) -> 
     block.is_empty().then_some(items)?
 }
 
+/// The Avro schema of a file that [`encode`] has written.
+pub(crate) fn schema_of(file: &[u8]) -> Option<&[u8]> {
+    let mut rest = file.strip_prefix(MAGIC)?;
+    take_zigzag(&mut rest)?;
+    take_field(&mut rest).and(take_field(&mut rest))
+}
+
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_zigzag(out, bytes.len() as i64);
     out.extend_from_slice(bytes);

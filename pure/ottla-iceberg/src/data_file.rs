@@ -229,6 +229,8 @@ fn copy_values<T: DataType>(
     }
 }
 
+/// Opening a file costs a reader about as much as reading so many bytes, so no limit of rows keeps a file below this size.
+pub(crate) const SMALL_FILE_BYTES: usize = 1 << 20;
 /// Before compression.
 pub(crate) const ROW_GROUP_BYTES: usize = 8 << 20;
 /// A page of this size stays in the processor's cache while it is encoded and compressed.

@@ -1,202 +1,135 @@
 //! Finds the column for each field of a record's schema, and adds the columns that the table lacks.
 //!
-//! A column belongs to one field, and its type can only change from float to double. So a field with another new type gets a further column, `NAME_2`. So does a
+//! A field finds its column by its name, unless its format says that it once had another name: by Protobuf's number, or by an alias
+//! of Avro. Then it fills the column that exists, so that old queries see the new rows.
+//!
+//! A column's type can only change from float to double. So a field with another new type gets a further column, `NAME_2`. So does a
 //! field whose name differs from another only in case, because SQL engines would show one column's values for both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_schema::calendar::TimeKind;
-use ottla_schema::{TypeTree, ValueType};
+use ottla_schema::FieldIdentity;
+use serde::{Deserialize, Serialize};
 
-use crate::schema::{Column, ColumnType, DECIMAL_DIGITS, Primitive, TableSchema};
+use crate::fields::{FieldType, ValueField};
+use crate::schema::{COLUMNS_MAX, Column, ColumnType, Primitive, TableSchema, too_many_columns};
 
-/// The fields of one schema of records, with their columns.
-pub(crate) struct ValueMapping {
-    pub(crate) fields: Vec<MappedField>,
-    /// If not, the whole value is the only field.
-    pub(crate) is_record: bool,
+/// The columns of the fields that can be renamed. It is a property of the table.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FieldColumns {
+    /// The ids of columns, by the name of a record, and by the number or a name of its field. A field has several if its type has
+    /// changed, or if its record is nested in several places.
+    records: BTreeMap<String, BTreeMap<String, Vec<i32>>>,
+    /// The columns up to this id are from format 1, which knew only names. A field that has one of them keeps it.
+    last_named_id: i32,
 }
 
-pub(crate) struct MappedField {
-    pub(crate) name: String,
-    pub(crate) of: FieldType,
-    /// The column's index in its struct.
-    pub(crate) column: usize,
+/// The columns of a table while a commit adds to them.
+pub(crate) struct SchemaEvolution {
+    pub(crate) schema: TableSchema,
+    pub(crate) field_columns: FieldColumns,
+    /// A sentence for each field that gets a column with another name.
+    pub(crate) notes: Vec<String>,
 }
 
-pub(crate) enum FieldType {
-    Primitive(Primitive),
-    /// The value has no type in Iceberg, and becomes JSON text.
-    Json,
-    Struct(Vec<MappedField>),
-    List(Box<FieldType>),
-    Map(Box<FieldType>),
+impl FieldColumns {
+    pub(crate) fn of_format_1(schema: &TableSchema) -> FieldColumns {
+        FieldColumns { records: BTreeMap::new(), last_named_id: schema.last_column_id() }
+    }
+
+    fn find(&self, record_name: &str, key: &str) -> &[i32] {
+        self.records.get(record_name).and_then(|fields| fields.get(key)).map_or(&[], Vec::as_slice)
+    }
 }
 
-impl ValueMapping {
-    /// Adds the missing columns to `schema`, and a sentence to `notes` for each whose name is not its field's. After an error both are unchanged.
-    pub(crate) fn new(
-        tree: &TypeTree,
-        schema: &mut TableSchema,
-        notes: &mut Vec<String>,
-    ) -> Result<ValueMapping, String> {
-        let too_wide = || format!("the table would have more than {COLUMNS_MAX} columns");
-        let root = without_null(tree, tree.root);
-        let whole = [("value".to_owned(), root)];
-        let (named, is_record) = match &tree.types[root] {
-            ValueType::Record(record) if !record.fields.is_empty() => (&record.fields[..], true),
-            _ => (&whole[..], false),
-        };
-        let mut columns_left = COLUMNS_MAX;
-        let mut fields = Vec::new();
-        for (name, of) in named {
-            let mut expansion =
-                TypeExpansion { tree, path: Vec::from_iter(is_record.then_some(root)), columns: 0 };
-            let expanded = expansion.expand(*of);
-            let columns = if expanded.is_some() { expansion.columns } else { 1 };
-            columns_left = columns_left.checked_sub(columns).ok_or_else(too_wide)?;
-            fields.push(MappedField {
-                name: name.clone(),
-                of: expanded.unwrap_or(FieldType::Json),
-                column: 0,
-            });
-        }
-        let mut columns = schema.fields.clone();
+impl SchemaEvolution {
+    /// Sets the column of each field. After an error nothing else has changed.
+    pub(crate) fn place(&mut self, fields: &mut [ValueField]) -> Result<(), String> {
+        let mut columns = self.schema.fields.clone();
         let mut update = SchemaUpdate {
-            last_id: schema.last_column_id(),
+            known: &self.field_columns,
+            last_id: self.schema.last_column_id(),
             path: String::new(),
             notes: Vec::new(),
+            learned: Vec::new(),
         };
-        update.place(&mut fields, &mut columns);
-        if update.last_id as usize > COLUMNS_MAX {
-            return Err(too_wide());
+        update.place(fields, &mut columns);
+        let SchemaUpdate { last_id, mut notes, learned, .. } = update;
+        if last_id as usize > COLUMNS_MAX {
+            return Err(too_many_columns());
         }
-        schema.fields = columns;
-        notes.append(&mut update.notes);
-        Ok(ValueMapping { fields, is_record })
+        self.schema.fields = columns;
+        self.notes.append(&mut notes);
+        let records = &mut self.field_columns.records;
+        let count: usize = records.values().flat_map(BTreeMap::values).map(Vec::len).sum();
+        for (record_name, key, id) in learned.into_iter().take(KEYS_MAX.saturating_sub(count)) {
+            records.entry(record_name).or_default().entry(key).or_default().push(id);
+        }
+        Ok(())
+    }
+
+    /// The index of the column with the name of each value's type. It is added with the first value that has such a name.
+    pub(crate) fn place_type_name(&mut self) -> usize {
+        const SOURCE: &str = "The name of the value's type";
+        let id = self.schema.last_column_id() + 1;
+        let columns = &mut self.schema.fields;
+        let known = columns.iter().position(|column| column.doc.as_deref() == Some(SOURCE));
+        known.unwrap_or_else(|| {
+            let name =
+                free_name("kafka_value_type", &mut lowercase_names(columns), &BTreeSet::new());
+            let of = ColumnType::Primitive(Primitive::String);
+            columns.push(Column { id, name, required: false, of, doc: Some(SOURCE.to_owned()) });
+            columns.len() - 1
+        })
     }
 }
 
-/// Writes out the named types of one field at the top level.
-struct TypeExpansion<'a> {
-    tree: &'a TypeTree,
-    /// The enclosing types.
-    path: Vec<usize>,
-    columns: usize,
-}
-
-impl TypeExpansion<'_> {
-    /// `None` if the field needs too many columns. A few types that name each other can expand to millions.
-    fn expand(&mut self, of: usize) -> Option<FieldType> {
-        let of = without_null(self.tree, of);
-        self.columns += 1;
-        if self.columns > FIELD_COLUMNS_MAX {
-            return None;
-        }
-        let may_nest = self.path.len() < DEPTH_MAX && !self.path.contains(&of);
-        self.path.push(of);
-        let expanded = match &self.tree.types[of] {
-            ValueType::List(element) if may_nest => {
-                FieldType::List(Box::new(self.expand(*element)?))
-            }
-            ValueType::Map(value) if may_nest => FieldType::Map(Box::new(self.expand(*value)?)),
-            ValueType::Record(record) if may_nest && !record.fields.is_empty() => {
-                let fields = record.fields.iter().map(|(name, of)| {
-                    Some(MappedField { name: name.clone(), of: self.expand(*of)?, column: 0 })
-                });
-                FieldType::Struct(fields.collect::<Option<_>>()?)
-            }
-            other => primitive(other).map_or(FieldType::Json, FieldType::Primitive),
-        };
-        self.path.pop();
-        Some(expanded)
-    }
-}
-
-/// The only branch of a union beside null, or else the type itself.
-fn without_null(tree: &TypeTree, of: usize) -> usize {
-    let ValueType::Union(branches) = &tree.types[of] else { return of };
-    let mut others = branches.iter().filter(|branch| tree.types[**branch] != ValueType::Null);
-    match (others.next(), others.next()) {
-        (Some(only), None) => *only,
-        _ => of,
-    }
-}
-
-fn primitive(of: &ValueType) -> Option<Primitive> {
-    Some(match *of {
-        ValueType::Boolean => Primitive::Boolean,
-        ValueType::Integer { bits: 64, is_signed: false } => Primitive::Decimal { scale: 0 },
-        ValueType::Integer { .. } => Primitive::Long,
-        ValueType::Float => Primitive::Float,
-        ValueType::Double => Primitive::Double,
-        // Kafka Connect declares 64 digits for every decimal without a precision, so only the values show whether they fit.
-        ValueType::Decimal { precision, scale }
-            if precision.max(scale) <= DECIMAL_DIGITS.into() || scale <= WIDE_DECIMAL_SCALE_MAX =>
-        {
-            Primitive::Decimal { scale: scale as u8 }
-        }
-        ValueType::Duration => Primitive::Decimal { scale: 9 },
-        ValueType::Text | ValueType::Uuid | ValueType::Enum { .. } | ValueType::Decimal { .. } => {
-            Primitive::String
-        }
-        ValueType::Bytes => Primitive::Binary,
-        ValueType::Time(TimeKind::Date) => Primitive::Date,
-        ValueType::Time(TimeKind::TimeOfDay) => Primitive::Time,
-        ValueType::Time(TimeKind::Instant) => Primitive::Timestamptz,
-        ValueType::Time(TimeKind::LocalInstant) => Primitive::Timestamp,
-        _ => return None,
-    })
-}
-
-struct SchemaUpdate {
+struct SchemaUpdate<'a> {
+    known: &'a FieldColumns,
     last_id: i32,
     /// The names of the enclosing columns, each with a dot.
     path: String,
     notes: Vec<String>,
+    /// The new entries of [`FieldColumns::records`].
+    learned: Vec<(String, String, i32)>,
 }
 
-impl SchemaUpdate {
-    fn place(&mut self, fields: &mut [MappedField], columns: &mut Vec<Column>) {
-        let plain_source = |name: &str| format!("The field {name}");
-        let mut by_source = BTreeMap::<_, Vec<_>>::new();
-        for (index, column) in columns.iter().enumerate() {
-            by_source
-                .entry(column.doc.clone().unwrap_or_else(|| plain_source(&column.name)))
-                .or_default()
-                .push(index);
-        }
-        let mut taken =
-            BTreeSet::from_iter(columns.iter().map(|column| column.name.to_lowercase()));
+/// The reasons for which a column belongs to a field, from the strongest to the weakest.
+#[derive(Clone, Copy)]
+enum ColumnClaim {
+    NameInFormat1,
+    Identity,
+    Alias,
+    Name,
+}
+
+/// The columns of one struct, as indexes.
+struct ColumnIndex {
+    by_source: BTreeMap<String, Vec<usize>>,
+    by_id: BTreeMap<i32, usize>,
+    /// The ids of the columns that a field of this record is known to fill.
+    identified: BTreeSet<i32>,
+}
+
+impl SchemaUpdate<'_> {
+    fn place(&mut self, fields: &mut [ValueField], columns: &mut Vec<Column>) {
+        let found = self.find_columns(fields, columns);
+        let mut taken = lowercase_names(columns);
         let field_names = BTreeSet::from_iter(fields.iter().map(|field| field.name.to_lowercase()));
-        for field in fields {
-            let source = if field.of.is_json() {
-                format!("JSON of the field {}", field.name)
-            } else {
-                plain_source(&field.name)
-            };
-            let candidates = by_source.remove(&source).unwrap_or_default();
-            field.column = candidates
-                .into_iter()
-                .find(|index| field.of.fits(&columns[*index].of))
-                .unwrap_or(columns.len());
-            if field.column == columns.len() {
+        for (field, found) in fields.iter_mut().zip(found) {
+            field.column = found.unwrap_or(columns.len());
+            if found.is_none() {
                 // Iceberg joins the names of nested columns with dots.
                 let wanted = field.name.replace('.', "_");
-                let numbered = (2..=u32::MAX)
-                    .map(|number| format!("{wanted}_{number}"))
-                    .filter(|name| !field_names.contains(&name.to_lowercase()));
-                let name = [wanted.clone()]
-                    .into_iter()
-                    .chain(numbered)
-                    .find(|name| !name.is_empty() && taken.insert(name.to_lowercase()))
-                    .unwrap_or_default();
+                let name = free_name(&wanted, &mut taken, &field_names);
                 if name != wanted {
                     self.notes.push(format!("the field {path}{} goes to the new column {path}{name}, because the column with its name has another type or another field", field.name, path = self.path));
                 }
+                let source = source(&field.name, field.of.is_json());
                 let doc = (source != plain_source(&name)).then_some(source);
+                let id = self.next_id();
                 columns.push(Column {
-                    id: self.next_id(),
+                    id,
                     name,
                     required: false,
                     of: self.new_type(&field.of),
@@ -204,11 +137,89 @@ impl SchemaUpdate {
                 });
             }
             let column = &mut columns[field.column];
+            self.learn(field, column, &field_names);
             let length = self.path.len();
             self.path.extend([&column.name, "."]);
             self.place_inside(&mut field.of, &mut column.of);
             self.path.truncate(length);
         }
+    }
+
+    /// All fields try one claim before any tries the next, so that a new field cannot take the column of a renamed one.
+    fn find_columns(&self, fields: &[ValueField], columns: &[Column]) -> Vec<Option<usize>> {
+        let mut index = ColumnIndex {
+            by_source: BTreeMap::new(),
+            by_id: BTreeMap::new(),
+            identified: BTreeSet::new(),
+        };
+        for (at, column) in columns.iter().enumerate() {
+            index.by_source.entry(source_of(column)).or_default().push(at);
+            index.by_id.insert(column.id, at);
+        }
+        let own = fields.first().and_then(|field| self.known.records.get(&field.record_name));
+        index.identified.extend(own.into_iter().flat_map(BTreeMap::values).flatten());
+        let mut found = vec![None; fields.len()];
+        let mut is_claimed = vec![false; columns.len()];
+        use ColumnClaim::{Alias, Identity, Name, NameInFormat1};
+        for claim in [NameInFormat1, Identity, Alias, Name] {
+            for (field, found) in fields.iter().zip(&mut found).filter(|(_, at)| at.is_none()) {
+                *found = self.candidates(claim, field, columns, &index).into_iter().find(|at| {
+                    !is_claimed[*at]
+                        && field.of.fits(&columns[*at].of)
+                        && field.of.is_json() == source_of(&columns[*at]).starts_with(JSON_SOURCE)
+                });
+                found.iter().for_each(|at| is_claimed[*at] = true);
+            }
+        }
+        found
+    }
+
+    fn candidates(
+        &self,
+        claim: ColumnClaim,
+        field: &ValueField,
+        columns: &[Column],
+        index: &ColumnIndex,
+    ) -> Vec<usize> {
+        let by_name = |name: &str| {
+            index.by_source.get(&source(name, field.of.is_json())).cloned().unwrap_or_default()
+        };
+        let by_key = |key: &str| {
+            let ids = self.known.find(&field.record_name, key).iter();
+            Vec::from_iter(ids.filter_map(|id| index.by_id.get(id).copied()))
+        };
+        match claim {
+            ColumnClaim::NameInFormat1 => {
+                let own = by_key(&key_of(field));
+                let mut named = by_name(&field.name);
+                named.retain(|at| {
+                    let id = columns[*at].id;
+                    id <= self.known.last_named_id
+                        && (own.contains(at) || !index.identified.contains(&id))
+                });
+                named
+            }
+            ColumnClaim::Identity => by_key(&key_of(field)),
+            ColumnClaim::Alias => aliases_of(field)
+                .iter()
+                .flat_map(|alias| [by_key(alias), by_name(alias)].concat())
+                .collect(),
+            ColumnClaim::Name => by_name(&field.name),
+        }
+    }
+
+    /// Notes the column of a field that can be renamed. A later version may drop an alias, and an earlier one may still be in use.
+    fn learn(&mut self, field: &ValueField, column: &Column, field_names: &BTreeSet<String>) {
+        if field.identity == FieldIdentity::Name {
+            return;
+        }
+        let is_new = |key: &String| !self.known.find(&field.record_name, key).contains(&column.id);
+        let aliases =
+            aliases_of(field).iter().filter(|alias| !field_names.contains(&alias.to_lowercase()));
+        let keys =
+            Vec::from_iter([key_of(field)].into_iter().chain(aliases.cloned()).filter(is_new));
+        self.learned
+            .extend(keys.into_iter().map(|key| (field.record_name.clone(), key, column.id)));
     }
 
     fn place_inside(&mut self, field: &mut FieldType, column: &mut ColumnType) {
@@ -230,9 +241,6 @@ impl SchemaUpdate {
     /// A struct is still empty.
     fn new_type(&mut self, field: &FieldType) -> ColumnType {
         match field {
-            FieldType::Primitive(of) => ColumnType::Primitive(*of),
-            FieldType::Json => ColumnType::Primitive(Primitive::String),
-            FieldType::Struct(_) => ColumnType::Struct { fields: Vec::new() },
             FieldType::List(element) => ColumnType::List {
                 element_id: self.next_id(),
                 element: Box::new(self.new_type(element)),
@@ -245,6 +253,9 @@ impl SchemaUpdate {
                 value: Box::new(self.new_type(value)),
                 value_required: false,
             },
+            _ => field
+                .primitive()
+                .map_or(ColumnType::Struct { fields: Vec::new() }, ColumnType::Primitive),
         }
     }
 
@@ -254,34 +265,50 @@ impl SchemaUpdate {
     }
 }
 
-impl FieldType {
-    fn fits(&self, column: &ColumnType) -> bool {
-        match (self, column) {
-            (Self::Primitive(own), ColumnType::Primitive(of)) => {
-                own == of
-                    || [own, of]
-                        .iter()
-                        .all(|one| matches!(one, Primitive::Float | Primitive::Double))
-            }
-            (Self::Json, ColumnType::Primitive(Primitive::String))
-            | (Self::Struct(_), ColumnType::Struct { .. }) => true,
-            (Self::List(own), ColumnType::List { element: of, .. })
-            | (Self::Map(own), ColumnType::Map { value: of, .. }) => own.fits(of),
-            _ => false,
-        }
-    }
-
-    fn is_json(&self) -> bool {
-        match self {
-            Self::List(inner) | Self::Map(inner) => inner.is_json(),
-            other => matches!(other, Self::Json),
-        }
+/// The key of a field in [`FieldColumns::records`].
+fn key_of(field: &ValueField) -> String {
+    match field.identity {
+        FieldIdentity::Number(number) => number.to_string(),
+        FieldIdentity::Name | FieldIdentity::Aliases(_) => field.name.clone(),
     }
 }
 
-/// Nested columns count too.
-const COLUMNS_MAX: usize = 10_000;
-const FIELD_COLUMNS_MAX: usize = 2000;
-const DEPTH_MAX: usize = 16;
-/// This leaves 20 digits before the point.
-const WIDE_DECIMAL_SCALE_MAX: usize = 18;
+fn aliases_of(field: &ValueField) -> &[String] {
+    match &field.identity {
+        FieldIdentity::Aliases(aliases) => aliases,
+        FieldIdentity::Name | FieldIdentity::Number(_) => &[],
+    }
+}
+
+/// The text by which a field of this name finds its column.
+fn source(name: &str, is_json: bool) -> String {
+    if is_json { format!("{JSON_SOURCE}{name}") } else { plain_source(name) }
+}
+
+fn plain_source(name: &str) -> String {
+    format!("The field {name}")
+}
+
+fn source_of(column: &Column) -> String {
+    column.doc.clone().unwrap_or_else(|| plain_source(&column.name))
+}
+
+fn lowercase_names(columns: &[Column]) -> BTreeSet<String> {
+    columns.iter().map(|column| column.name.to_lowercase()).collect()
+}
+
+/// Takes the name `wanted`, or else the first of `wanted_2`, `wanted_3` and so on that is neither taken nor reserved.
+fn free_name(wanted: &str, taken: &mut BTreeSet<String>, reserved: &BTreeSet<String>) -> String {
+    let numbered = (2..=u32::MAX)
+        .map(|number| format!("{wanted}_{number}"))
+        .filter(|name| !reserved.contains(&name.to_lowercase()));
+    [wanted.to_owned()]
+        .into_iter()
+        .chain(numbered)
+        .find(|name| !name.is_empty() && taken.insert(name.to_lowercase()))
+        .unwrap_or_default()
+}
+
+const JSON_SOURCE: &str = "JSON of the field ";
+/// Each version of the table repeats these entries. Further fields are known only by their names.
+const KEYS_MAX: usize = 50_000;

@@ -97,6 +97,11 @@ impl LeafBuffer {
         }
     }
 
+    /// Whether a value is not null.
+    pub(crate) fn has_values(&self) -> bool {
+        !self.numbers.is_empty()
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         2 * (self.definitions.len() + self.repetitions.len())
             + 8 * self.numbers.len()
@@ -176,3 +181,5 @@ fn recycle<T>(buffer: &mut Vec<T>) {
 
 /// The library passes over a batch several times, and one of this size stays in the processor's cache.
 const BATCH_ROWS: usize = 512;
+/// The limit for one row. One byte of a payload can stand for a null in thousands of leaves.
+pub(crate) const NULLS_MAX: usize = 8_000_000;

@@ -140,6 +140,7 @@ impl ManifestWriter<'_> {
             );
             put_longs(&mut block, &manifest.files);
             put_longs(&mut block, &manifest.rows);
+            put_longs(&mut block, &NO_PARTITION_SUMMARIES);
         }
         let properties = [
             ("format-version", "2"),
@@ -162,17 +163,25 @@ impl ManifestFile {
 
 /// `None` if the manifest list is damaged.
 pub fn decode_list(bytes: &[u8]) -> Option<Vec<ManifestFile>> {
+    // Format 1 has left the summaries out.
+    let has_summaries =
+        str::from_utf8(container::schema_of(bytes)?).ok()?.contains("\"partitions\"");
     container::decode(bytes, |rest| {
         let name = take_name(rest)?;
         let [bytes, _, _, sequence_number, min_sequence_number, snapshot_id] = take_longs(rest)?;
+        let files = take_longs(rest)?;
+        let rows = take_longs(rest)?;
+        if has_summaries && take_longs(rest)? != NO_PARTITION_SUMMARIES {
+            return None;
+        }
         Some(ManifestFile {
             name,
             bytes,
             sequence_number,
             min_sequence_number,
             snapshot_id,
-            files: take_longs(rest)?,
-            rows: take_longs(rest)?,
+            files,
+            rows,
         })
     })
 }
@@ -243,5 +252,7 @@ const ADDED: i64 = 1;
 const DELETED: i64 = 2;
 /// The branch of an optional field that is not null.
 const PRESENT: i64 = 1;
+/// An empty list. The specification allows null, but Spark then fails to show the manifests.
+const NO_PARTITION_SUMMARIES: [i64; 2] = [PRESENT, 0];
 const CONTENT_DATA: i64 = 0;
 const PARTITION_SPEC_ID: i64 = 0;

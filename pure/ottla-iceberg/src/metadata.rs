@@ -3,8 +3,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::evolution::FieldColumns;
 use crate::names;
 use crate::position::TopicPosition;
+use crate::properties::{ErrorRows, TableProperties};
 use crate::schema::TableSchema;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +21,7 @@ pub struct TableMetadata {
     /// The last is the current one.
     pub(crate) snapshots: Vec<Snapshot>,
     pub position: TopicPosition,
+    pub properties: TableProperties,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +63,7 @@ impl TableMetadata {
             schemas: vec![TableSchema::default()],
             snapshots: Vec::new(),
             position,
+            properties: TableProperties::default(),
         }
     }
 
@@ -100,6 +104,9 @@ impl TableMetadata {
                 FORMAT_KEY: FORMAT,
                 VERSION_KEY: self.version.to_string(),
                 POSITION_KEY: json!(self.position).to_string(),
+                SETTINGS_KEY: json!(self.properties.settings).to_string(),
+                FIELDS_KEY: json!(self.properties.field_columns).to_string(),
+                ERROR_ROWS_KEY: json!(self.properties.error_rows).to_string(),
                 // Other engines then refuse to expire snapshots and to delete files.
                 "gc.enabled": "false",
             },
@@ -123,10 +130,12 @@ impl TableMetadata {
             None => Err(
                 "belongs to a table that `ottla lake` has not written; choose another place with --to",
             ),
-            Some(FORMAT) if properties[VERSION_KEY].as_str() == Some(&version.to_string()) => {
+            Some(FORMAT_1 | FORMAT)
+                if properties[VERSION_KEY].as_str() == Some(&version.to_string()) =>
+            {
                 Self::of_json(version, &file).ok_or(DAMAGED)
             }
-            Some(FORMAT) => Err(
+            Some(FORMAT_1 | FORMAT) => Err(
                 "is a change by another program, and only `ottla lake` may write to its table; delete that file to undo the change",
             ),
             Some(_) => Err("has a later format; use a newer release of Ottla"),
@@ -134,14 +143,30 @@ impl TableMetadata {
     }
 
     fn of_json(version: i64, file: &Value) -> Option<TableMetadata> {
-        let metadata = TableMetadata {
+        let property = |key: &str| file["properties"][key].as_str();
+        let mut metadata = TableMetadata {
             version,
             uuid: file["table-uuid"].as_str()?.to_owned(),
             location: file["location"].as_str()?.to_owned(),
             updated_ms: file["last-updated-ms"].as_i64()?,
             schemas: Deserialize::deserialize(&file["schemas"]).ok()?,
             snapshots: Deserialize::deserialize(&file["snapshots"]).ok()?,
-            position: serde_json::from_str(file["properties"][POSITION_KEY].as_str()?).ok()?,
+            position: serde_json::from_str(property(POSITION_KEY)?).ok()?,
+            properties: TableProperties::default(),
+        };
+        metadata.properties = if property(FORMAT_KEY)? == FORMAT_1 {
+            let uncounted_rows = metadata.snapshots.last()?.summary.total_records.parse().ok()?;
+            TableProperties {
+                field_columns: FieldColumns::of_format_1(metadata.schemas.last()?),
+                error_rows: ErrorRows { count: 0, uncounted_rows },
+                ..TableProperties::default()
+            }
+        } else {
+            TableProperties {
+                settings: serde_json::from_str(property(SETTINGS_KEY)?).ok()?,
+                field_columns: serde_json::from_str(property(FIELDS_KEY)?).ok()?,
+                error_rows: serde_json::from_str(property(ERROR_ROWS_KEY)?).ok()?,
+            }
         };
         let is_whole = metadata.schemas.last()?.fields.starts_with(&TableSchema::default().fields)
             && file["current-snapshot-id"] == metadata.snapshots.last()?.snapshot_id;
@@ -150,7 +175,11 @@ impl TableMetadata {
 }
 
 const FORMAT_KEY: &str = "ottla.lake.format";
-const FORMAT: &str = "1";
+const FORMAT: &str = "2";
+const FORMAT_1: &str = "1";
 /// Another engine's commit keeps the properties, so this one then differs from the number in the file's name.
 const VERSION_KEY: &str = "ottla.lake.version";
 const POSITION_KEY: &str = "ottla.lake.position";
+const SETTINGS_KEY: &str = "ottla.lake.settings";
+const FIELDS_KEY: &str = "ottla.lake.fields";
+const ERROR_ROWS_KEY: &str = "ottla.lake.error-rows";

@@ -15,6 +15,9 @@ pub struct TopicPosition {
     pub lost_offsets: i64,
     /// The latest ranges with such offsets.
     pub losses: Vec<LostRange>,
+    /// The number of offsets that compaction had removed after so long a pause that they may have been tombstones.
+    #[serde(default)]
+    pub possibly_lost_offsets: i64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

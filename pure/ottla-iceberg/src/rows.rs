@@ -1,47 +1,58 @@
 //! Turns pending records into data files. Each record becomes one row, whatever its bytes are.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
-use ottla_schema::framing::{FramedPayload, RecordPart, SchemaIdentifier};
+use ottla_schema::framing::{FramedPayload, RecordPart};
 use ottla_schema::{JsonStyle, ParsedSchema, SchemaFormat};
 use parquet::errors::ParquetError;
 
-use crate::data_file::{DataFileWriter, EncodedFile, EncodingHints, ROW_GROUP_BYTES};
-use crate::evolution::ValueMapping;
+use crate::data_file::{
+    DataFileWriter, EncodedFile, EncodingHints, ROW_GROUP_BYTES, SMALL_FILE_BYTES,
+};
+use crate::evolution::SchemaEvolution;
+use crate::json_shredder::whole_json;
 use crate::leaf::LeafBuffer;
 use crate::parquet_schema;
 use crate::pending::{PendingRecord, PendingRecords};
-use crate::schema::{KAFKA_LEAVES, KafkaLeaf, TableSchema};
-use crate::shredder::ShreddingPlan;
-
-/// The registry's answers: a schema, or the reason why there is none. A key or value whose identifier is missing here is not decoded.
-pub type KnownSchemas = BTreeMap<(RecordPart, SchemaIdentifier), Result<ParsedSchema, String>>;
+use crate::properties::TableProperties;
+use crate::schema::{KAFKA_LEAVES, KafkaLeaf, TIMESTAMPS_MS, TableSchema};
+use crate::value_plans::{KnownSchemas, PlanOrReason, ValuePlans};
 
 pub struct RowEncoder<'a> {
     records: &'a PendingRecords,
     known: &'a KnownSchemas,
-    /// By the value's schema, and Protobuf's message path.
-    plans: BTreeMap<(SchemaIdentifier, Vec<i32>), Result<ShreddingPlan, String>>,
+    plans: ValuePlans,
     /// The index of the next record.
     next: usize,
     /// The empty buffers of the last file.
     leaves: Option<Vec<LeafBuffer>>,
     hints: EncodingHints,
+    /// For each leaf, whether a row has had a value in it.
+    is_filled: Vec<bool>,
     /// The table's schema, with the columns that these records add.
     pub schema: TableSchema,
+    /// The table's properties, with these columns and the rows that are encoded so far.
+    pub properties: TableProperties,
     /// What the user should know about the new columns.
     pub notes: Vec<String>,
-    /// The number of rows with a `kafka_error`, and the first of these.
-    pub error_rows: u64,
+    /// The first new row with a `kafka_error`.
     pub first_error: Option<String>,
 }
 
-/// A key or a value that has no columns of its own.
+/// A key or a value in Kafka's own columns.
 #[derive(Default)]
 struct PlainCells<'a> {
     text: Option<Cow<'a, str>>,
     bytes: Option<&'a [u8]>,
+}
+
+#[derive(Default)]
+struct ValueCells<'a> {
+    plain: PlainCells<'a>,
+    /// Whether the leaves after Kafka's own have this row.
+    is_shredded: bool,
+    type_name: Option<&'a str>,
+    error: Option<String>,
 }
 
 impl<'a> RowEncoder<'a> {
@@ -49,23 +60,17 @@ impl<'a> RowEncoder<'a> {
         records: &'a mut PendingRecords,
         known: &'a KnownSchemas,
         current: &TableSchema,
+        mut properties: TableProperties,
+        table_rows: i64,
     ) -> RowEncoder<'a> {
-        let mut schema = current.clone();
-        let mut notes = Vec::new();
-        let mappings = Vec::from_iter(value_schemas(records, known).into_iter().filter_map(
-            |(key, parsed)| {
-                let mapping =
-                    ValueMapping::new(&parsed.type_tree(&key.1)?, &mut schema, &mut notes);
-                Some((key, mapping))
-            },
-        ));
+        let mut evolution = SchemaEvolution {
+            schema: current.clone(),
+            field_columns: std::mem::take(&mut properties.field_columns),
+            notes: Vec::new(),
+        };
+        let plans = ValuePlans::new(records, known, &properties, table_rows, &mut evolution);
+        let SchemaEvolution { mut schema, field_columns, notes } = evolution;
         schema.schema_id += i32::from(schema != *current);
-        let plans = mappings
-            .into_iter()
-            .map(|(key, mapping)| {
-                (key, mapping.map(|mapping| ShreddingPlan::new(&mapping, &schema)))
-            })
-            .collect();
         records.sort_by_time();
         RowEncoder {
             records,
@@ -74,25 +79,36 @@ impl<'a> RowEncoder<'a> {
             next: 0,
             leaves: None,
             hints: EncodingHints::default(),
+            is_filled: vec![false; schema.first_leaf(schema.fields.len())],
             schema,
+            properties: TableProperties { field_columns, ..properties },
             notes,
-            error_rows: 0,
             first_error: None,
         }
+    }
+
+    /// The paths of the declared columns that are null in all encoded rows. Their names may be mistyped.
+    pub fn empty_declared_columns(&self) -> Vec<String> {
+        let Some(Ok(plan)) = &self.plans.declared else { return Vec::new() };
+        let empty =
+            plan.root.scalars().into_iter().filter(|node| !self.is_filled[node.leaves.start]);
+        empty.map(|node| node.path.clone()).collect()
     }
 
     pub fn is_done(&self) -> bool {
         self.next == self.records.count()
     }
 
-    /// Encodes the next records, but at most `rows_max`.
+    /// Encodes the next records. It takes more than `rows_max` only while the file is small.
     pub fn next_file(
         &mut self,
         name: String,
         rows_max: usize,
     ) -> Result<EncodedFile, ParquetError> {
         let left = self.records.count() - self.next;
-        let end = self.next + left.div_ceil(left.div_ceil(rows_max).max(1));
+        let start = self.next;
+        let rows = left.div_ceil(left.div_ceil(rows_max).max(1));
+        let mut end = start + rows;
         let mut file = DataFileWriter::new(parquet_schema::of(&self.schema)?, &self.hints)?;
         let mut leaves = self.leaves.take().unwrap_or_else(|| file.empty_leaves());
         while self.next < end && file.bytes() < FILE_BYTES {
@@ -110,7 +126,14 @@ impl<'a> RowEncoder<'a> {
                     }
                 }
             }
+            for (is_filled, leaf) in self.is_filled.iter_mut().zip(&leaves) {
+                *is_filled |= leaf.has_values();
+            }
             file.add_leaves(&mut leaves)?;
+            if self.next == end && file.bytes() < SMALL_FILE_BYTES {
+                let enough = (end - start).saturating_mul(SMALL_FILE_BYTES) / file.bytes();
+                end = (start + enough).max(end + rows).min(self.records.count());
+            }
         }
         self.leaves = Some(leaves);
         self.hints = file.hints();
@@ -119,24 +142,29 @@ impl<'a> RowEncoder<'a> {
 
     fn add_row(&mut self, record: &PendingRecord<'a>, row: usize, leaves: &mut [LeafBuffer]) {
         let mut errors = Vec::new();
-        let mut keep_bytes = |part: RecordPart, reason: String| {
-            let bytes = record.part(part);
-            if !bytes.is_some_and(|bytes| part == RecordPart::Key && may_be_long(bytes)) {
-                errors.push(format!("{}: {reason}", part.name()));
+        let key = self.key(record).unwrap_or_else(|reason| {
+            if !record.key.is_some_and(may_be_long) {
+                errors.push(format!("key: {reason}"));
             }
-            PlainCells { text: None, bytes }
-        };
-        let key = self.key(record).unwrap_or_else(|reason| keep_bytes(RecordPart::Key, reason));
-        let value = self
-            .value(record, leaves)
-            .unwrap_or_else(|reason| Some(keep_bytes(RecordPart::Value, reason)));
-        if value.is_some() {
+            PlainCells { text: None, bytes: record.key }
+        });
+        let ValueCells { plain: value, is_shredded, type_name, error } =
+            self.value(record, leaves).unwrap_or_else(|reason| ValueCells {
+                plain: PlainCells { text: None, bytes: record.value },
+                error: Some(reason),
+                ..ValueCells::default()
+            });
+        errors.extend(error.map(|reason| format!("value: {reason}")));
+        if !is_shredded {
             for leaf in &mut leaves[KAFKA_LEAVES..] {
                 leaf.truncate(row);
                 leaf.push_levels(0, 0);
             }
         }
-        let value = value.unwrap_or_default();
+        if let (Some(leaf), Some(name)) = (self.plans.type_leaf, type_name) {
+            leaves[leaf].truncate(row);
+            leaves[leaf].push_bytes(name.as_bytes(), 0);
+        }
         let timestamps = &mut leaves[KafkaLeaf::Timestamp as usize];
         match record.timestamp {
             NO_TIMESTAMP => timestamps.push_levels(0, 0),
@@ -159,7 +187,7 @@ impl<'a> RowEncoder<'a> {
         push(KafkaLeaf::Error, error.as_deref().map(str::as_bytes));
         add_headers(record, leaves);
         if let Some(error) = error {
-            self.error_rows += 1;
+            self.properties.error_rows.count += 1;
             self.first_error.get_or_insert_with(|| {
                 format!("partition {}, offset {}, {error}", record.partition, record.offset)
             });
@@ -177,26 +205,60 @@ impl<'a> RowEncoder<'a> {
         Ok(PlainCells { text, bytes: record.key.filter(|key| may_be_long(key)) })
     }
 
-    /// `None` if the value has gone to the columns of its fields.
+    /// After an error, the row keeps the value's bytes.
     fn value(
         &self,
         record: &PendingRecord<'a>,
         leaves: &mut [LeafBuffer],
-    ) -> Result<Option<PlainCells<'a>>, String> {
+    ) -> Result<ValueCells<'_>, String> {
         let Some((framed, schema)) = self.schema_of(record, RecordPart::Value)? else {
-            return Ok(Some(PlainCells::of(record.value)));
+            let plain = PlainCells::of(record.value);
+            return match (&self.plans.declared, plain) {
+                (Some(plan), PlainCells { text: Some(Cow::Borrowed(text)), .. }) => {
+                    Ok(self.json_value(plan, text, leaves))
+                }
+                (Some(_), PlainCells { bytes: Some(_), .. }) => Err(NOT_TEXT.to_owned()),
+                (_, plain) => Ok(ValueCells { plain, ..ValueCells::default() }),
+            };
         };
         let (path, payload) = framed.split(schema.format()).map_err(|error| error.to_string())?;
-        if schema.format() == SchemaFormat::Json {
-            let json = serde_json::from_slice::<&serde_json::value::RawValue>(payload)
-                .map_err(|error| format!("this is not JSON: {error}"))?;
-            return Ok(Some(PlainCells { text: Some(json.get().into()), bytes: None }));
-        }
         let key = (framed.identifier, path);
-        let plan = self.plans.get(&key).ok_or("the schema has no such message")?.as_ref()?;
-        plan.shred(schema, &key.1, payload, leaves)
-            .map(|()| None)
-            .map_err(|error| error.to_string())
+        let plan = self.plans.by_schema.get(&key).ok_or("the schema has no such message")?;
+        let type_name = plan.type_names.of(payload);
+        if schema.format() == SchemaFormat::Json {
+            let text = str::from_utf8(payload).map_err(|_| NOT_TEXT)?.trim_matches(JSON_SPACE);
+            let cells = match plan.columns.as_ref().or(self.plans.declared.as_ref()) {
+                Some(plan) => self.json_value(plan, text, leaves),
+                None => ValueCells { plain: PlainCells::text(text), ..ValueCells::default() },
+            };
+            if !cells.is_shredded {
+                whole_json(text)?;
+            }
+            return Ok(ValueCells { type_name, ..cells });
+        }
+        let columns = plan.columns.as_ref().expect("only a JSON Schema may have no columns");
+        columns
+            .as_ref()?
+            .shred(schema, &key.1, payload, leaves)
+            .map_err(|error| error.to_string())?;
+        Ok(ValueCells { is_shredded: true, type_name, ..ValueCells::default() })
+    }
+
+    fn json_value(
+        &self,
+        plan: &PlanOrReason,
+        text: &'a str,
+        leaves: &mut [LeafBuffer],
+    ) -> ValueCells<'a> {
+        let shredded = match plan {
+            Ok(plan) => plan.shred_json(text, leaves),
+            Err(reason) => Err(reason.clone()),
+        };
+        let is_shredded = shredded.is_ok();
+        let error = shredded.unwrap_or_else(Some);
+        let drops_text = self.properties.settings.drops_json_text && error.is_none();
+        let plain = if drops_text { PlainCells::default() } else { PlainCells::text(text) };
+        ValueCells { plain, is_shredded, type_name: None, error }
     }
 
     #[inline(always)]
@@ -215,39 +277,14 @@ impl<'a> PlainCells<'a> {
     /// A small binary number is valid UTF-8, but text has no zero byte.
     fn of(bytes: Option<&'a [u8]>) -> PlainCells<'a> {
         match bytes.map(str::from_utf8) {
-            Some(Ok(text)) if !text.contains('\0') => {
-                PlainCells { text: Some(text.into()), bytes: None }
-            }
+            Some(Ok(text)) if !text.contains('\0') => PlainCells::text(text),
             _ => PlainCells { text: None, bytes },
         }
     }
-}
 
-/// The schemas of the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.
-fn value_schemas<'a>(
-    records: &PendingRecords,
-    known: &'a KnownSchemas,
-) -> BTreeMap<(SchemaIdentifier, Vec<i32>), &'a ParsedSchema> {
-    let mut used = BTreeMap::new();
-    let mut has_paths = false;
-    for named in records.identifiers.iter().filter(|(part, _)| *part == RecordPart::Value) {
-        match known.get(named) {
-            Some(Ok(parsed)) if parsed.format() == SchemaFormat::Protobuf => has_paths = true,
-            Some(Ok(parsed)) => drop(used.insert((named.1, Vec::new()), parsed)),
-            _ => {}
-        }
+    fn text(text: &'a str) -> PlainCells<'a> {
+        PlainCells { text: Some(text.into()), bytes: None }
     }
-    if has_paths {
-        for index in 0..records.count() {
-            if let Some(framed) = records.get(index).framed(RecordPart::Value)
-                && let Some(Ok(parsed)) = known.get(&(RecordPart::Value, framed.identifier))
-                && let Ok((path, _)) = framed.split(parsed.format())
-            {
-                used.insert((framed.identifier, path), parsed);
-            }
-        }
-    }
-    used
 }
 
 /// A Java long looks as if it named a schema. So such a key always keeps its bytes, and it is no error if it does not decode.
@@ -273,11 +310,14 @@ fn add_headers(record: &PendingRecord<'_>, leaves: &mut [LeafBuffer]) {
 const FILE_BYTES: usize = 24 << 20;
 const MEASURE_EVERY_BYTES: usize = 4096;
 const NO_TIMESTAMP: i64 = -1;
-const TIMESTAMPS_MS: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
+const NOT_TEXT: &str = "this is not JSON: it is not text in UTF-8";
+const JSON_SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
 #[cfg(test)]
 mod tests {
     use ottla_protocol::records::RecordRef;
+    use ottla_random::SplitMix;
+    use ottla_schema::framing::SchemaIdentifier;
     use ottla_schema::limits::MAX_PAYLOAD_DEPTH;
     use parquet::file::reader::{FileReader, SerializedFileReader};
     use parquet::record::RowAccessor;
@@ -286,8 +326,13 @@ mod tests {
 
     #[test]
     fn values_and_nulls_keep_their_rows_across_batches_and_after_a_dictionary_has_overflowed() {
+        // The keys hardly compress, so that 2,000 of them are no small file.
+        let noise = |offset: i64| {
+            let mut random = SplitMix::new(offset as u64);
+            String::from_iter((0..100).map(|_| format!("{:016x}", random.next_u64())))
+        };
         let keys = Vec::from_iter(
-            (0..4000).map(|offset| (offset, (offset % 7 > 1).then(|| format!("{offset:0100}")))),
+            (0..4000).map(|offset| (offset, (offset % 7 > 1).then(|| noise(offset)))),
         );
         let mut pending = PendingRecords::default();
         for (offset, key) in &keys {
@@ -297,7 +342,13 @@ mod tests {
             );
         }
         let known = KnownSchemas::new();
-        let mut encoder = RowEncoder::new(&mut pending, &known, &TableSchema::default());
+        let mut encoder = RowEncoder::new(
+            &mut pending,
+            &known,
+            &TableSchema::default(),
+            TableProperties::default(),
+            0,
+        );
         let mut found = Vec::new();
         for has_dictionary in [true, false] {
             let reader =
@@ -325,9 +376,15 @@ mod tests {
             let value = [&[0, 0, 0, 0, 1][..], &vec![2; depth - 1], &[0]].concat();
             let mut pending = PendingRecords::default();
             pending.push(0, &RecordRef::of_legacy(0, 0, None, Some(&value)));
-            let mut encoder = RowEncoder::new(&mut pending, &known, &TableSchema::default());
+            let mut encoder = RowEncoder::new(
+                &mut pending,
+                &known,
+                &TableSchema::default(),
+                TableProperties::default(),
+                0,
+            );
             let (file, _) = encoder.next_file(String::new(), 1).unwrap();
-            assert_eq!((file.rows, encoder.error_rows), (1, errors));
+            assert_eq!((file.rows, encoder.properties.error_rows.count), (1, errors));
         }
     }
 }

@@ -78,6 +78,14 @@ pub(crate) enum KafkaLeaf {
 
 pub(crate) const KAFKA_LEAVES: usize = KafkaLeaf::HeaderValue as usize + 1;
 pub(crate) const DECIMAL_DIGITS: u8 = 38;
+/// Nested columns count too.
+pub(crate) const COLUMNS_MAX: usize = 10_000;
+/// The years 1 to 9999, which all engines can show.
+pub(crate) const TIMESTAMPS_MS: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
+
+pub(crate) fn too_many_columns() -> String {
+    format!("the table would have more than {COLUMNS_MAX} columns")
+}
 
 impl Default for TableSchema {
     fn default() -> TableSchema {
@@ -118,6 +126,11 @@ impl TableSchema {
     /// No column is ever dropped, so this is the highest id that the table has had.
     pub(crate) fn last_column_id(&self) -> i32 {
         last_id(&self.fields)
+    }
+
+    /// The number of Parquet's columns before the column with this index.
+    pub(crate) fn first_leaf(&self, column: usize) -> usize {
+        self.fields[..column].iter().map(|column| column.of.leaf_count()).sum()
     }
 }
 

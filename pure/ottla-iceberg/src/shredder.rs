@@ -1,57 +1,16 @@
-//! Splits a nested value into Parquet's columns, while its schema walks over it.
-//!
-//! Each value has a definition level, which counts the optional and repeated fields above it that are present. Its repetition level is
-//! the depth of the list in which it begins a new element, or 0 if it begins a row. A null or an empty list adds levels to each leaf below it.
+//! Splits a value of Avro or Protobuf into Parquet's columns, while its schema walks over it.
 
-use std::ops::Range;
-
+use ottla_schema::calendar::TimeKind;
 use ottla_schema::{
     JsonStyle, JsonVisitor, ParsedSchema, PayloadError, ScalarValue, SchemaFormat, ValueStep,
     ValueVisitor,
 };
 
-use crate::evolution::{FieldType, MappedField, ValueMapping};
-use crate::leaf::LeafBuffer;
-use crate::schema::{Column, ColumnType, DECIMAL_DIGITS, KAFKA_LEAVES, Primitive, TableSchema};
-
-/// The leaves and levels for one schema of records, in one schema of the table.
-pub(crate) struct ShreddingPlan {
-    root: PlanNode,
-    is_record: bool,
-}
-
-struct PlanNode {
-    kind: NodeKind,
-    leaves: Range<usize>,
-    /// The definition level of a value that is not null.
-    definition: i16,
-    /// The number of lists and maps above it.
-    depth: i16,
-}
-
-enum NodeKind {
-    Primitive(Primitive),
-    Json,
-    /// `other_leaves` belong to fields of other schemas.
-    Struct {
-        members: Vec<(String, PlanNode)>,
-        other_leaves: Vec<usize>,
-    },
-    List(Box<PlanNode>),
-    /// The first leaf has the keys.
-    Map(Box<PlanNode>),
-}
+use crate::leaf::{LeafBuffer, NULLS_MAX};
+use crate::plan::{NodeKind, PlanNode, ShreddingPlan, StructPlan};
+use crate::schema::{DECIMAL_DIGITS, Primitive};
 
 impl ShreddingPlan {
-    pub(crate) fn new(mapping: &ValueMapping, schema: &TableSchema) -> ShreddingPlan {
-        let count = schema.fields.iter().map(|column| column.of.leaf_count()).sum();
-        let kind = NodeKind::of_struct(&mapping.fields, &schema.fields, 0, 0, 0);
-        ShreddingPlan {
-            root: PlanNode { kind, leaves: KAFKA_LEAVES..count, definition: 0, depth: 0 },
-            is_record: mapping.is_record,
-        }
-    }
-
     /// Adds one row to each leaf after Kafka's own. After an error, the leaves may have a part of it.
     pub(crate) fn shred(
         &self,
@@ -76,73 +35,6 @@ impl ShreddingPlan {
         shredder.member("value")?;
         schema.walk(path, payload, &mut shredder)?;
         shredder.visit(ValueStep::EndObject)
-    }
-}
-
-impl PlanNode {
-    fn new(
-        field: &FieldType,
-        column: &ColumnType,
-        first_leaf: usize,
-        definition: i16,
-        depth: i16,
-    ) -> PlanNode {
-        let repeated = |field, column, first_leaf| {
-            Box::new(PlanNode::new(field, column, first_leaf, definition + 2, depth + 1))
-        };
-        let kind = match (field, column) {
-            (FieldType::Primitive(_), ColumnType::Primitive(of)) => NodeKind::Primitive(*of),
-            (FieldType::Json, _) => NodeKind::Json,
-            (FieldType::Struct(fields), ColumnType::Struct { fields: columns }) => {
-                NodeKind::of_struct(fields, columns, first_leaf, definition, depth)
-            }
-            (FieldType::List(field), ColumnType::List { element, .. }) => {
-                NodeKind::List(repeated(field, element, first_leaf))
-            }
-            (FieldType::Map(field), ColumnType::Map { value, .. }) => {
-                NodeKind::Map(repeated(field, value, first_leaf + 1))
-            }
-            _ => unreachable!("a field is mapped to a column of its type"),
-        };
-        PlanNode { kind, leaves: first_leaf..first_leaf + column.leaf_count(), definition, depth }
-    }
-}
-
-impl NodeKind {
-    fn of_struct(
-        fields: &[MappedField],
-        columns: &[Column],
-        first_leaf: usize,
-        definition: i16,
-        depth: i16,
-    ) -> NodeKind {
-        let mut end = first_leaf;
-        let mut unused = Vec::from_iter(columns.iter().map(|column| {
-            let start = end;
-            end += column.of.leaf_count();
-            start..end
-        }));
-        let members = Vec::from_iter(fields.iter().map(|field| {
-            let leaves = std::mem::take(&mut unused[field.column]);
-            (
-                field.name.clone(),
-                PlanNode::new(
-                    &field.of,
-                    &columns[field.column].of,
-                    leaves.start,
-                    definition + 1,
-                    depth,
-                ),
-            )
-        }));
-        NodeKind::Struct {
-            members,
-            other_leaves: unused
-                .into_iter()
-                .flatten()
-                .filter(|leaf| *leaf >= KAFKA_LEAVES)
-                .collect(),
-        }
     }
 }
 
@@ -222,7 +114,7 @@ impl<'a> Shredder<'a> {
                     Some(OpenJson { visitor, leaf: node.leaves.start, repetition, depth: 0 });
                 self.add_to_json(step)
             }
-            (NodeKind::Struct { .. } | NodeKind::Map(_), ValueStep::BeginObject)
+            (NodeKind::Struct(_) | NodeKind::Map(_), ValueStep::BeginObject)
             | (NodeKind::List(_), ValueStep::BeginList) => {
                 self.open.push(OpenValue { node, repetition, count: 0 });
                 Ok(())
@@ -236,7 +128,7 @@ impl<'a> Shredder<'a> {
     fn member(&mut self, name: &str) -> Result<(), PayloadError> {
         if self.format == SchemaFormat::Avro
             && let Some(open) = self.open.last_mut()
-            && let NodeKind::Struct { members, .. } = &open.node.kind
+            && let NodeKind::Struct(StructPlan { members, .. }) = &open.node.kind
             && let Some((_, member)) = members.get(open.count)
         {
             open.count += 1;
@@ -250,7 +142,7 @@ impl<'a> Shredder<'a> {
     fn named_member(&mut self, name: &str) -> Result<(), PayloadError> {
         let open = self.open.last_mut().ok_or_else(misfit)?;
         let OpenValue { node, repetition, count } = *open;
-        let NodeKind::Struct { members, .. } = &node.kind else {
+        let NodeKind::Struct(StructPlan { members, .. }) = &node.kind else {
             let (_, repetition) = self.next.insert(open.next_element().ok_or_else(misfit)?);
             self.leaves[node.leaves.start].push_bytes(name.as_bytes(), *repetition);
             return Ok(());
@@ -270,7 +162,7 @@ impl<'a> Shredder<'a> {
     fn end(&mut self) -> Result<(), PayloadError> {
         let OpenValue { node, repetition, count } = self.open.pop().ok_or_else(misfit)?;
         match &node.kind {
-            NodeKind::Struct { members, other_leaves } => {
+            NodeKind::Struct(StructPlan { members, other_leaves, .. }) => {
                 let unset = members[count..].iter().flat_map(|(_, member)| member.leaves.clone());
                 self.add_nulls(
                     unset.chain(other_leaves.iter().copied()),
@@ -352,6 +244,10 @@ fn add_scalar(
         (Primitive::String, ScalarValue::Int(_) | ScalarValue::Decimal { .. }) => {
             leaf.push_bytes(digits(value)?.as_bytes(), repetition)
         }
+        (Primitive::String, ScalarValue::Time { count, unit_nanos, .. }) => {
+            let text = TimeKind::TimeOfDay.text(count.checked_mul(unit_nanos.into())?)?;
+            leaf.push_bytes(text.as_bytes(), repetition)
+        }
         (Primitive::Binary, ScalarValue::Bytes(bytes)) => leaf.push_bytes(bytes, repetition),
         (Primitive::Decimal { .. }, _) => {
             leaf.push_bytes(&unscaled(value)?.to_be_bytes(), repetition)
@@ -417,7 +313,5 @@ fn misfit() -> PayloadError {
     PayloadError::new("the value is outside the range of its column's type")
 }
 
-/// One byte of a payload can stand for a null in thousands of leaves.
-const NULLS_MAX: usize = 8_000_000;
 /// DuckDB cannot show an earlier time, and fails the query.
 const TIMESTAMP_MICROS_MIN: i64 = -9_223_372_022_400_000_000;

@@ -9,6 +9,7 @@ use crate::manifest::{DataFile, ManifestFile, ManifestWriter};
 use crate::metadata::{Snapshot, SnapshotSummary, TableMetadata};
 use crate::names;
 use crate::position::TopicPosition;
+use crate::properties::TableProperties;
 use crate::schema::TableSchema;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,8 +22,13 @@ pub struct TableState {
 }
 
 pub enum TableChange {
-    /// Without files, it changes only the position, and expires snapshots.
-    Append { files: Vec<DataFile>, schema: TableSchema, position: TopicPosition },
+    /// Without files, it changes only the rest, and expires snapshots.
+    Append {
+        files: Vec<DataFile>,
+        schema: TableSchema,
+        position: TopicPosition,
+        properties: TableProperties,
+    },
     /// One file takes the place of some recent files.
     Replace { replaced: Range<usize>, merged: DataFile },
 }
@@ -62,15 +68,19 @@ impl TableState {
         }
         let (replaced, added) = match change {
             TableChange::Replace { replaced, merged } => (replaced, vec![merged]),
-            TableChange::Append { files, schema, position } => {
+            TableChange::Append { files, schema, position, properties } => {
                 metadata.position = position;
+                metadata.properties = properties;
                 if schema != *metadata.schema() {
                     metadata.schemas.push(schema);
                 }
                 (self.recent_files.len()..self.recent_files.len(), files)
             }
         };
-        let needs_snapshot = !added.is_empty() || metadata.snapshots.is_empty();
+        // Some engines show the columns of the current snapshot.
+        let snapshot_schema = metadata.snapshots.last().map(|snapshot| snapshot.schema_id);
+        let needs_snapshot =
+            !added.is_empty() || snapshot_schema != Some(metadata.schema().schema_id);
         let objects =
             if needs_snapshot { next.add_snapshot(replaced, added, random) } else { Vec::new() };
         next.metadata.expire_snapshots(now_ms);
@@ -175,6 +185,7 @@ mod tests {
                     files: (0..130).map(file).collect(),
                     schema: TableSchema::default(),
                     position: TopicPosition::default(),
+                    properties: TableProperties::default(),
                 },
             };
             let commit = state.prepare(change, "/t", 0, version as u64 * 2);

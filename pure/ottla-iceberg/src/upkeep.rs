@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use crate::data_file::SMALL_FILE_BYTES;
 use crate::manifest::DataFile;
 use crate::metadata::TableMetadata;
 use crate::names;
 
-/// A snapshot expires this long after the next one has replaced it. A query may take as long.
+/// A version and its files stay for this long after the next one has replaced it, so a query may take as long. By default, its snapshot
+/// stays as long.
 pub const RETENTION_MS: i64 = 3_600_000;
+/// Each version repeats its snapshots, with about 450 bytes for each. This limit holds if the user has chosen their age.
+pub const KEPT_SNAPSHOTS_MAX: usize = 25_000;
 
 /// The most rows of a new file, in a table with so many rows. Readers skip whole files, so no file may be a large part of its table.
 pub fn file_rows_max(table_rows: i64) -> i64 {
@@ -29,7 +33,7 @@ pub fn next_merge(files: &[DataFile], table_rows: i64) -> Option<Range<usize>> {
         let mut largest = 0;
         let mut end = start;
         for file in files[start..].iter().take(MERGED_FILES_MAX) {
-            if rows + file.rows > rows_max
+            if rows + file.rows > rows_max && bytes + file.bytes > SMALL_FILE_BYTES as i64
                 || bytes + file.bytes > MERGED_BYTES_MAX
                 || names::schema_of(&file.name) != schema
             {
@@ -51,22 +55,32 @@ pub fn next_merge(files: &[DataFile], table_rows: i64) -> Option<Range<usize>> {
 
 impl TableMetadata {
     pub(crate) fn expire_snapshots(&mut self, now_ms: i64) {
+        let (age_ms, count_max) = match self.properties.settings.snapshot_age_ms {
+            Some(age_ms) => (age_ms, KEPT_SNAPSHOTS_MAX),
+            None => (RETENTION_MS, SNAPSHOTS_MAX),
+        };
         let replaced = self
             .snapshots
             .iter()
             .skip(1)
-            .take_while(|next| now_ms.saturating_sub(next.timestamp_ms) > RETENTION_MS)
+            .take_while(|next| now_ms.saturating_sub(next.timestamp_ms) > age_ms)
             .count();
-        self.snapshots.drain(..replaced.max(self.snapshots.len().saturating_sub(SNAPSHOTS_MAX)));
+        self.snapshots.drain(..replaced.max(self.snapshots.len().saturating_sub(count_max)));
         self.schemas.retain(|schema| {
             self.snapshots.iter().any(|snapshot| snapshot.schema_id == schema.schema_id)
         });
     }
 
+    /// Whether snapshots expire before the age that the user has chosen.
+    pub fn has_too_many_snapshots(&self) -> bool {
+        self.snapshots.len() >= KEPT_SNAPSHOTS_MAX
+    }
+
     /// Whether a table without new rows needs a last commit, which leaves only its current snapshot.
     pub fn has_only_expired_history(&self, now_ms: i64) -> bool {
         const CLOCK_MARGIN_MS: i64 = 60_000;
-        matches!(&self.snapshots[..], [_, .., current] if now_ms.saturating_sub(current.timestamp_ms) > RETENTION_MS + CLOCK_MARGIN_MS)
+        let age_ms = self.properties.settings.snapshot_age_ms.unwrap_or(0).max(RETENTION_MS);
+        matches!(&self.snapshots[..], [_, .., current] if now_ms.saturating_sub(current.timestamp_ms) - CLOCK_MARGIN_MS > age_ms)
     }
 
     /// The oldest version that a reader may still use. `written_ms` has the time of each version, by the store's clock.
@@ -82,10 +96,17 @@ impl TableMetadata {
         let now_ms = written_ms.get(&self.version)? + age_ms;
         let (current_then, _) =
             written_ms.iter().take_while(|(_, ms)| now_ms - **ms > RETENTION_MS).last()?;
-        let second_snapshot =
-            self.snapshots.get(1).map_or(i64::MAX, |snapshot| snapshot.sequence_number);
-        Some(second_snapshot.min(*current_then) - 1)
-            .filter(|version| written_ms.contains_key(version))
+        Some(*current_then - 1).filter(|version| written_ms.contains_key(version))
+    }
+
+    /// The oldest snapshot, if it was replaced before `version`: the last version in which it was current, and its manifest list.
+    ///
+    /// Its files must stay, but the files of those versions need not. They each list all snapshots, so their size would grow with the square
+    /// of the snapshots' age.
+    pub fn snapshot_before(&self, version: i64) -> Option<(i64, &str)> {
+        let [oldest, next, ..] = &self.snapshots[..] else { return None };
+        (next.sequence_number <= version)
+            .then(|| (next.sequence_number - 1, names::of_path(&oldest.manifest_list)))
     }
 }
 
@@ -102,7 +123,7 @@ const MERGED_FILES_MAX: usize = 10;
 /// The files of one merge have at most so many bytes.
 pub const MERGED_BYTES_MAX: i64 = 16 << 20;
 const MERGED_ROWS_MAX: i64 = 400_000;
-/// Each version repeats its snapshots. Those that expire early keep their files for the whole hour.
+/// The limit by default. Snapshots that expire early keep their files for the whole hour.
 const SNAPSHOTS_MAX: usize = 100;
 
 #[cfg(test)]

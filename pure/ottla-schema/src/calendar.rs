@@ -40,7 +40,7 @@ pub enum TimeKind {
 
 impl TimeKind {
     /// `None` for a number that the text cannot express.
-    pub(crate) fn text(self, nanos: i128) -> Option<String> {
+    pub fn text(self, nanos: i128) -> Option<String> {
         let days = nanos.div_euclid(NANOS_PER_DAY);
         let of_day = nanos.rem_euclid(NANOS_PER_DAY);
         match self {
@@ -53,7 +53,7 @@ impl TimeKind {
 
     /// Parses a text into nanoseconds. An instant must have a time zone and a local instant must not, because guessing would store
     /// a different time.
-    pub(crate) fn nanos(self, text: &str) -> Option<i128> {
+    pub fn nanos(self, text: &str) -> Option<i128> {
         match self {
             Self::Date => date_nanos(text),
             Self::TimeOfDay => time_nanos(text),
@@ -68,7 +68,8 @@ impl TimeKind {
         }
     }
 
-    pub(crate) fn example(self) -> &'static str {
+    /// A text that [`Self::nanos`] takes.
+    pub fn example(self) -> &'static str {
         match self {
             Self::Date => "2026-12-13",
             Self::TimeOfDay => "10:00:00",

@@ -38,6 +38,6 @@ pub use json_text::syntax_fault;
 pub use level::CompatibilityLevel;
 pub use outline::{EmptyField, FieldKind, FieldOutline};
 pub use parsed::{ParsedSchema, SchemaFields};
-pub use type_tree::{RecordType, TypeTree, ValueType};
+pub use type_tree::{FieldIdentity, RecordType, TypeTree, ValueType};
 pub use typed_json::{JsonVisitor, QuotedType, TypedJson};
 pub use value_walk::{ScalarValue, ValueStep, ValueVisitor};

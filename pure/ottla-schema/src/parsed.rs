@@ -99,6 +99,19 @@ impl ParsedSchema {
         }
     }
 
+    /// The types that a JSON Schema names for its values. Unlike those of [`Self::type_tree`], they are not binding: a valid payload
+    /// may have further members, and rarely a value of another type. `None` for the other formats.
+    pub fn named_json_types(&self) -> Option<TypeTree> {
+        let SchemaModel::Json(schema) = &self.model else { return None };
+        Some(schema.type_tree())
+    }
+
+    /// The `title` of a JSON Schema, which Confluent's serializers take for the name of its record, or else its `$id`.
+    pub fn json_title(&self) -> Option<&str> {
+        let SchemaModel::Json(schema) = &self.model else { return None };
+        schema.title.as_deref()
+    }
+
     /// Returns an object for looking up the schema's fields. Building it takes time in proportion to the schema's size, so keep it
     /// for all rows of a table.
     pub fn fields(&self, path: &[i32]) -> SchemaFields<'_> {

@@ -52,11 +52,27 @@ pub enum ValueType {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordType {
+    /// The full name. It is empty in JSON Schema.
+    pub name: String,
     /// The name and the type of each field, in the order of the schema.
     pub fields: Vec<(String, usize)>,
     /// The index of the field's type for each name that JSON may use. A Protobuf field has two names: its declared name and its
     /// JSON name.
     pub by_name: BTreeMap<String, usize>,
+    /// One for each of `fields`.
+    pub identities: Vec<FieldIdentity>,
+}
+
+/// How a format recognizes a field that has another name in another version of its record.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum FieldIdentity {
+    /// The field has only its name.
+    #[default]
+    Name,
+    /// Protobuf's field number.
+    Number(u32),
+    /// Avro's former names of the field. There is at least one.
+    Aliases(Vec<String>),
 }
 
 impl TypeTree {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use hyper::http::Extensions;
 use ottla_broker::Broker;
 use ottla_broker::callers::login_listener;
-use ottla_config::{BrokerConfig, HttpAddress, http_addresses};
+use ottla_config::{BrokerConfig, HttpAddress, Layers, http_addresses};
 use ottla_env::os::{OsEnv, OsListener};
 use ottla_env::{Env, Listener, Task};
 
@@ -125,14 +125,16 @@ impl HttpServer {
             prefixes,
         });
         let pending = Arc::new(PendingConnections::default());
-        let mut tasks =
-            vec![env.spawn_lasting(
-                "http upkeep",
-                run_maintenance(Arc::clone(&dispatcher), keys.clone()),
-            )];
+        let mut tasks = vec![env.spawn_lasting(
+            "http upkeep",
+            run_maintenance(Arc::clone(&dispatcher), keys.clone(), config.layers.clone()),
+        )];
         for (one, (address, listener)) in listeners {
             let scheme = if one.has_tls { "https" } else { "http" };
-            tracing::info!("metrics and health checks are at {scheme}://{address}");
+            match dispatcher.table.title {
+                Some(title) => tracing::info!("{title} is at {scheme}://{address}"),
+                None => tracing::info!("metrics and health checks are at {scheme}://{address}"),
+            }
             let keys = keys.clone().filter(|_| one.has_tls);
             let accepting =
                 accept(Arc::clone(&dispatcher), (address, listener), keys, Arc::clone(&pending));
@@ -274,17 +276,29 @@ async fn accept(
     }
 }
 
-async fn run_maintenance(dispatcher: Arc<HttpDispatcher>, keys: Option<Arc<HttpsKeys>>) {
-    let HttpDispatcher { env, table, started, .. } = &*dispatcher;
+/// A process without a node keeps the settings with which it has started.
+async fn run_maintenance(
+    dispatcher: Arc<HttpDispatcher>,
+    keys: Option<Arc<HttpsKeys>>,
+    first_layers: Layers,
+) {
+    let HttpDispatcher { env, table, started, own_memory, .. } = &*dispatcher;
     loop {
         env.sleep(MAINTENANCE_INTERVAL).await;
-        let Some(node) = started.get() else { continue };
-        table.sweeps.iter().for_each(|sweep| sweep(env.now()));
-        node.sweep();
+        let config = match started.get() {
+            Some(node) => {
+                table.sweeps.iter().for_each(|sweep| sweep(env.now()));
+                node.sweep();
+                Some(node.gateway.config())
+            }
+            None if own_memory.is_some() => None,
+            None => continue,
+        };
         if let Some(keys) = keys.clone() {
             let reading = env.clone();
-            let config = node.gateway.config();
-            let _stopped = env.run_blocking(move || keys.refresh(&reading, &config.layers)).await;
+            let layers =
+                config.map_or_else(|| first_layers.clone(), |config| config.layers.clone());
+            let _stopped = env.run_blocking(move || keys.refresh(&reading, &layers)).await;
         }
     }
 }

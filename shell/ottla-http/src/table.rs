@@ -23,6 +23,8 @@ pub struct RouteTable {
     pub pages: Option<BrowserPages>,
     /// A sentence about the routes that this program was built without. It is added to the response to an unknown path.
     pub left_out: Option<String>,
+    /// What the log calls the routes, unless they are metrics and health checks.
+    pub title: Option<&'static str>,
 }
 
 /// The routes below one path that people open in a browser. No other site may read their responses.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_client::Client;
 use ottla_env::Env;
 use ottla_env::store::Store;
+use ottla_iceberg::properties::SettingChanges;
 use ottla_pattern::NameChoice;
 use ottla_protocol::Str;
 use ottla_schema::ParsedSchema;
@@ -40,6 +41,7 @@ pub struct LakeOptions {
     pub topics: NameChoice,
     /// Without it, nothing is decoded.
     pub schemas: Option<Box<dyn SchemaSource>>,
+    pub settings: SettingChanges,
     pub commit_interval: Duration,
     /// Ends the run once the tables have all records that the topics had at its start.
     pub until_caught_up: bool,

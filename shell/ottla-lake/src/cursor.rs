@@ -27,6 +27,8 @@ pub(crate) struct TablePartition {
     pub(crate) was_ever_verified: bool,
     /// The timestamp of the last record that was read.
     pub(crate) timestamp: i64,
+    /// Whether it has had a gap of the kind [`GapKind::BarelyLate`].
+    pub(crate) was_barely_late: bool,
 }
 
 /// Decides whether offsets without a record are a loss.
@@ -36,6 +38,16 @@ pub(crate) struct GapRule {
     pub(crate) tombstone_life_ms: Option<i64>,
     /// The time since the reader was last caught up.
     pub(crate) behind_ms: i64,
+}
+
+enum GapKind {
+    Harmless,
+    Loss,
+    /// Compaction has removed the records, and the pause was long enough for a tombstone to expire.
+    PossibleLoss,
+    /// The pause was only a little too long, as that of a nightly run is with the default `delete.retention.ms` of a day. A tombstone
+    /// expires that long after the cleaner has first seen it, so it must have been cleaned right at the start of the pause.
+    BarelyLate,
 }
 
 /// Takes one partition's part of a response.
@@ -68,6 +80,7 @@ impl TablePartition {
             held_since_ms: None,
             was_ever_verified: false,
             timestamp: 0,
+            was_barely_late: false,
         }
     }
 
@@ -99,13 +112,20 @@ impl TablePartition {
 impl GapRule {
     /// Compaction may remove a replaced value at any time, and the current state stays right. But a removed tombstone would leave
     /// its key alive in the table. Without compaction, a gap is a loss unless the topic may have had it before the table began.
-    fn is_loss(self, gap: &Range<i64>, first_end: i64) -> bool {
+    fn kind_of(self, gap: &Range<i64>, first_end: i64) -> GapKind {
         /// With a tiny `delete.retention.ms`, the first copy would otherwise report each old gap.
         const FIRST_COPY_MS: i64 = 60_000;
         let is_new = gap.end > first_end;
-        self.tombstone_life_ms.map_or(is_new, |life_ms| {
-            self.behind_ms > life_ms && (is_new || self.behind_ms > FIRST_COPY_MS)
-        })
+        let Some(life_ms) = self.tombstone_life_ms else {
+            return if is_new { GapKind::Loss } else { GapKind::Harmless };
+        };
+        if self.behind_ms <= life_ms || !is_new && self.behind_ms <= FIRST_COPY_MS {
+            GapKind::Harmless
+        } else if self.behind_ms - life_ms <= life_ms / 10 {
+            GapKind::BarelyLate
+        } else {
+            GapKind::PossibleLoss
+        }
     }
 }
 
@@ -194,8 +214,11 @@ impl BatchReader<'_> {
         let position = &mut self.topic.partitions[self.index];
         if end > position.offset {
             let gap = std::mem::replace(&mut position.offset, end)..end;
-            if self.gaps.is_loss(&gap, position.first_end) {
-                self.topic.add_loss(self.index as i32, gap);
+            match self.gaps.kind_of(&gap, position.first_end) {
+                GapKind::Harmless => {}
+                GapKind::Loss => self.topic.add_loss(self.index as i32, gap),
+                GapKind::PossibleLoss => self.topic.possibly_lost_offsets += gap.end - gap.start,
+                GapKind::BarelyLate => self.partition.was_barely_late = true,
             }
         }
     }

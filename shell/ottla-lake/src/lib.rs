@@ -13,7 +13,9 @@ mod cursor;
 mod reader;
 mod writer;
 mod lake;
+mod sample;
 
 pub use context::{Lake, LakeOptions, SchemaAnswer, SchemaSource};
 pub use error::LakeError;
 pub use progress::{LakeProgress, TableProgress};
+pub use sample::sample_values;

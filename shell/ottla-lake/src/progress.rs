@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_iceberg::properties::ErrorRows;
 use ottla_prometheus::{PageText, describe, series};
 use ottla_protocol::Str;
 use parking_lot::Mutex;
@@ -20,6 +21,10 @@ pub struct TableProgress {
     pub error_rows: u64,
     /// The offsets that the table has lost during this run.
     pub lost_offsets: u64,
+    /// The offsets that compaction had removed before this run read them, and that may have been tombstones.
+    pub possibly_lost_offsets: u64,
+    /// The rows of the whole table with a `kafka_error`.
+    pub table_error_rows: ErrorRows,
     /// The rows of the whole table. `None` until it is known to exist.
     pub rows: Option<i64>,
     /// What the table waits for.
@@ -45,6 +50,31 @@ impl TableProgress {
         self.lag() == Some(0)
             && self.failure.is_none()
             && self.complete_ms > Some(now_ms - CONFIRMED_MS_MAX)
+    }
+
+    /// The sentence about the table's rows with a `kafka_error`, if it has any.
+    pub fn error_summary(&self, topic: &str) -> Option<String> {
+        let ErrorRows { count, uncounted_rows } = self.table_error_rows;
+        let rows = self.rows?;
+        let uncounted = (uncounted_rows > 0)
+            .then(|| format!("; the {uncounted_rows} rows of release 0.6.0 are not counted"));
+        (count > 0).then(|| {
+            format!(
+                "{count} of the {rows} rows of {topic} are not fully decoded, and their kafka_error says why{}",
+                uncounted.unwrap_or_default()
+            )
+        })
+    }
+
+    /// What the user must know about [`Self::possibly_lost_offsets`], if there are any.
+    pub fn possible_loss(&self) -> Option<String> {
+        (self.possibly_lost_offsets > 0).then(|| {
+            format!(
+                "compaction has removed {} offsets while the copy paused for longer than delete.retention.ms. If one was a tombstone, \
+                 its key is still alive in the table. Raise that setting, or copy more often",
+                self.possibly_lost_offsets
+            )
+        })
     }
 
     /// The offsets that are not in the table yet.
@@ -107,6 +137,14 @@ impl LakeProgress {
             "Offsets that the topic has removed before they were read.",
             &|table| Some(table.lost_offsets),
         );
+        add(
+            "possibly_lost_records_total",
+            "Offsets that compaction has removed before they were read, and that may have been tombstones.",
+            &|table| Some(table.possibly_lost_offsets),
+        );
+        add("table_error_rows", "Rows of the whole table that have a kafka_error.", &|table| {
+            table.rows.and(Some(table.table_error_rows.count))
+        });
         add("lag_records", "Offsets that are not in the table yet.", &TableProgress::lag);
         add(
             "lag_seconds",

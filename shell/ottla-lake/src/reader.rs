@@ -252,6 +252,11 @@ impl<'a, E: Env> TopicReader<'a, E> {
         self.partitions.iter().any(TablePartition::is_in_doubt)
     }
 
+    /// Whether compaction has removed offsets during a pause that was a little longer than `delete.retention.ms`.
+    pub(crate) fn was_barely_late(&self) -> bool {
+        self.partitions.iter().any(|one| one.was_barely_late)
+    }
+
     /// Whether a leader has let this client read.
     pub(crate) fn has_access(&self) -> bool {
         self.partitions.iter().any(|one| one.target.is_some())

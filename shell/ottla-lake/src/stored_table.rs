@@ -79,11 +79,12 @@ impl<'a, E: Env> StoredTable<'a, E> {
 
     pub(crate) async fn correct_paths(&mut self) -> LakeResult {
         self.check_data_files(&self.list_data().await?).await?;
-        let TableMetadata { location, position, .. } = self.state.metadata.clone();
+        let TableMetadata { location, position, properties, .. } = self.state.metadata.clone();
         self.commit(TableChange::Append {
             files: Vec::new(),
             schema: self.state.metadata.schema().clone(),
             position,
+            properties,
         })
         .await?;
         tracing::info!(

@@ -97,9 +97,13 @@ impl<E: Env> StoredTable<'_, E> {
         if expired.is_empty() {
             return Ok(());
         }
-        let Some(live) = self.live_objects(oldest).await? else {
+        let (needed, list) = match self.state.metadata.snapshot_before(oldest) {
+            Some((version, list)) => (version, list.to_owned()),
+            None => (oldest, self.read_metadata(oldest).await?.0.manifest_list().to_owned()),
+        };
+        let Some(live) = self.live_objects(list).await? else {
             tracing::warn!(
-                "the old version {oldest} of {} lacks a manifest, so expired files stay until a later commit",
+                "the old version {needed} of {} lacks a manifest, so expired files stay until a later commit",
                 self.objects.location()
             );
             return Ok(());
@@ -107,19 +111,19 @@ impl<E: Env> StoredTable<'_, E> {
         let mut unused = self
             .objects
             .list(names::METADATA, None, |object| {
-                (is_unused(&object.name, oldest, &live) || object.name == names::CLOCK_PROBE)
+                (is_unused(&object.name, needed, &live) || object.name == names::CLOCK_PROBE)
                     .then_some(object.name)
             })
             .await?;
-        unused.extend(data.keys().filter(|name| is_unused(name, oldest, &live)).cloned());
+        unused.extend(data.keys().filter(|name| is_unused(name, needed, &live)).cloned());
         unused.extend(markers.into_iter().map(names::expiry_marker));
         // The listings may be those of a new table in this place.
         self.check_current().await?;
         if let Some(file) =
-            self.state.recent_files.iter().find(|file| is_unused(&file.name, oldest, &live))
+            self.state.recent_files.iter().find(|file| is_unused(&file.name, needed, &live))
         {
             return Err(LakeError::Refused(format!(
-                "version {oldest} of {} lacks {}, so nothing is deleted",
+                "version {needed} of {} lacks {}, so nothing is deleted",
                 self.objects.location(),
                 file.name
             )));
@@ -151,17 +155,15 @@ impl<E: Env> StoredTable<'_, E> {
         Some(Duration::from_millis(age_ms.try_into().ok()?))
     }
 
-    /// The manifest list, the manifests and the data files of a version's current snapshot.
+    /// The manifest list, the manifests and the data files of a snapshot.
     ///
     /// Returns `None` if a manifest is gone. An earlier pass may have deleted it, and then failed to write its marker. Nothing can be
     /// deleted until a later version is the oldest.
-    async fn live_objects(&self, version: i64) -> LakeResult<Option<BTreeSet<String>>> {
-        let (metadata, _) = self.read_metadata(version).await?;
-        let list = metadata.manifest_list();
-        let Some(manifests) = self.read_if_present(list, manifest::decode_list).await? else {
+    async fn live_objects(&self, list: String) -> LakeResult<Option<BTreeSet<String>>> {
+        let Some(manifests) = self.read_if_present(&list, manifest::decode_list).await? else {
             return Ok(None);
         };
-        let mut live = BTreeSet::from([list.to_owned()]);
+        let mut live = BTreeSet::from([list]);
         for listed in manifests {
             let Some(files) = self.read_if_present(&listed.name, manifest::decode).await? else {
                 return Ok(None);

@@ -1,13 +1,19 @@
 //! Keeps one table up to date: it reads the topic all the time, and decides when to commit.
 
+mod reports;
+
 use std::collections::btree_map::Entry;
+use std::mem::replace;
 use std::time::Duration;
 
 use ottla_env::{Env, MonoTime};
-use ottla_iceberg::rows::{KnownSchemas, RowEncoder};
+use ottla_iceberg::properties::TableSettings;
+use ottla_iceberg::rows::RowEncoder;
 use ottla_iceberg::table::TableChange;
 use ottla_iceberg::upkeep::file_rows_max;
+use ottla_iceberg::value_plans::{KnownSchemas, only_unknown_schemas};
 use ottla_protocol::Str;
+use ottla_schema::ParsedSchema;
 
 use crate::context::{Lake, backoff};
 use crate::error::{LakeError, LakeResult};
@@ -31,7 +37,7 @@ pub(crate) async fn keep_table<E: Env>(lake: &Lake<E>, topic: &Str, is_late: boo
         TableObjects { lake, topic }.discard_uploads().await;
         match outcome {
             Ok(()) => return Ok(()),
-            Err(LakeError::Overtaken) if std::mem::replace(&mut history.was_overtaken, true) => {}
+            Err(LakeError::Overtaken) if replace(&mut history.was_overtaken, true) => {}
             Err(LakeError::Overtaken) => tracing::warn!(
                 "the table of {topic} is loaded again: another writer has committed, or it was removed"
             ),
@@ -63,6 +69,13 @@ struct WriterHistory {
     failures: u32,
     /// The table's count of lost offsets, as far as it is reported.
     lost_offsets: Option<i64>,
+    possibly_lost_offsets: Option<i64>,
+    /// Once the table has had this run's settings, a later change by another writer holds. Otherwise the two would take turns for ever.
+    has_applied_settings: bool,
+    /// These warnings come only once.
+    has_checked_columns: bool,
+    has_reported_lateness: bool,
+    has_reported_snapshot_limit: bool,
     /// Until then, rows do not wait for the interval.
     has_caught_up: bool,
     deleted_at: Option<MonoTime>,
@@ -110,6 +123,8 @@ impl<'a, E: Env> TableWriter<'a, E> {
 
     async fn run(mut self) -> LakeResult {
         let lake = self.lake;
+        self.history.has_applied_settings = self.table.version() > 0
+            && self.settings() == self.table.state.metadata.properties.settings;
         self.report();
         self.check_hint().await?;
         // This needs no topic, which may be gone. Two writers with different paths to one table must not take turns at it.
@@ -229,6 +244,15 @@ impl<'a, E: Env> TableWriter<'a, E> {
         Ok(())
     }
 
+    fn settings(&self) -> TableSettings {
+        let stored = &self.table.state.metadata.properties.settings;
+        if self.history.has_applied_settings {
+            stored.clone()
+        } else {
+            self.lake.options.settings.applied_to(stored)
+        }
+    }
+
     fn must_commit(&self) -> bool {
         self.has_changes() && self.is_commit_due()
     }
@@ -245,6 +269,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         self.reader.has_access()
             && (self.reader.pending.count() > 0 || !self.reader.is_in_doubt())
             && (self.reader.position.partitions != metadata.position.partitions
+                || !self.history.has_applied_settings
                 || self
                     .reader
                     .tombstone_life_ms
@@ -267,6 +292,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         self.history.has_caught_up |= self.reader.pending.count() > 0 && !self.reader.has_more();
         self.find_schemas().await?;
         self.table.check_current().await?;
+        self.check_first_schemas()?;
         let mut pending = std::mem::take(&mut self.reader.pending);
         let rows = pending.count();
         let position = self.reader.position.clone();
@@ -274,10 +300,16 @@ impl<'a, E: Env> TableWriter<'a, E> {
             self.table.state.rows() + rows as i64 + self.reader.end_offsets()
                 - position.offset_sum(),
         );
+        let metadata = &self.table.state.metadata;
+        let earlier_error_rows = metadata.properties.error_rows.count;
+        let mut properties = metadata.properties.clone();
+        properties.settings = self.settings();
         let mut encoder = RowEncoder::new(
             &mut pending,
             &self.history.schemas,
-            self.table.state.metadata.schema(),
+            metadata.schema(),
+            properties,
+            self.table.state.rows(),
         );
         let mut files = Vec::new();
         while !encoder.is_done() {
@@ -291,31 +323,30 @@ impl<'a, E: Env> TableWriter<'a, E> {
             self.table.objects.upload(&file.name, bytes).await?;
             files.push(file);
         }
-        let RowEncoder { schema, notes, error_rows, first_error, .. } = encoder;
+        let empty_columns = encoder.empty_declared_columns();
+        let RowEncoder { schema, properties, mut notes, first_error, .. } = encoder;
+        let error_rows = properties.error_rows.count - earlier_error_rows;
+        if rows > 0
+            && !self.history.has_checked_columns
+            && self.lake.options.settings.columns.is_some()
+        {
+            notes.extend((!empty_columns.is_empty()).then(|| {
+                format!("these declared columns are null in all {rows} new rows, so check their names: {}", empty_columns.join(", "))
+            }));
+        }
         drop(pending);
         self.memory.set(0);
-        // An id that is unknown now may be registered or imported later.
-        self.history.schemas.retain(|_, schema| schema.is_ok());
-        if self
-            .history
-            .schemas
-            .values()
-            .flatten()
-            .map(|schema| schema.memory_bytes())
-            .sum::<usize>()
-            * self.lake.progress.table_count()
-            > SCHEMA_BYTES_MAX
-        {
-            self.history.schemas.clear();
-        }
+        self.forget_schemas();
         if self.table.state.metadata.has_only_expired_history(self.lake.env.wall_ms()) {
             self.history.deleted_at = None;
         }
         let count = files.len();
-        self.table.commit(TableChange::Append { files, schema, position }).await?;
-        notes
-            .iter()
-            .for_each(|note| tracing::warn!("in the table of {topic}, {}", note.escape_debug()));
+        self.table.commit(TableChange::Append { files, schema, position, properties }).await?;
+        self.history.has_applied_settings = true;
+        self.history.has_checked_columns |= rows > 0;
+        for note in notes {
+            tracing::warn!("in the table of {topic}, {}", note.escape_debug());
+        }
         if let Some(error) = first_error {
             tracing::warn!(first = error, "{error_rows} new rows of {topic} have a kafka_error");
         }
@@ -328,6 +359,28 @@ impl<'a, E: Env> TableWriter<'a, E> {
         self.table.publish().await?;
         self.hint_checked_at = Some(self.lake.env.now());
         Ok(count)
+    }
+
+    /// A table keeps its rows for good. If its first values all name schemas that the registry lacks, that is probably the wrong registry.
+    /// Later, such a value is only one bad record.
+    fn check_first_schemas(&self) -> LakeResult {
+        match only_unknown_schemas(&self.reader.pending, &self.history.schemas) {
+            Some(reason) if self.table.state.rows() == 0 => Err(LakeError::Refused(format!(
+                "its values seem to name schemas, but the registry has none of them, so no row is written ({reason}). Name their \
+                 registry with --registry, or keep them as bytes with --raw"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn forget_schemas(&mut self) {
+        let schemas = &mut self.history.schemas;
+        // An id that is unknown now may be registered or imported later.
+        schemas.retain(|_, schema| schema.is_ok());
+        let bytes: usize = schemas.values().flatten().map(ParsedSchema::memory_bytes).sum();
+        if bytes * self.lake.progress.table_count() > SCHEMA_BYTES_MAX {
+            schemas.clear();
+        }
     }
 
     async fn check_hint(&mut self) -> LakeResult {
@@ -372,86 +425,22 @@ impl<'a, E: Env> TableWriter<'a, E> {
             Some(LakeError::Refused(_)) => self.table.check_current().await?,
             _ => {}
         }
-        let last = self.lake.progress.update(self.topic, |table| {
-            std::mem::replace(&mut table.upkeep_failures[step], failure.clone())
-        });
+        let last = self
+            .lake
+            .progress
+            .update(self.topic, |table| replace(&mut table.upkeep_failures[step], failure.clone()));
         if let (None, Some(error)) = (last, failure) {
             tracing::error!("the table of {} needs attention: {error}", self.topic);
         }
         Ok(())
-    }
-
-    /// A change of leaders is no pause, so the cluster gets a moment first.
-    fn report_pause(&mut self, failure: Option<&LakeError>) {
-        let mut cause = failure
-            .map(ToString::to_string)
-            .or_else(|| self.reader.obstacle.as_ref().map(ToString::to_string));
-        if let Some((partition, since_ms)) = self.reader.open_transaction()
-            && (self.lake.options.until_caught_up && !self.reader.has_more()
-                || self.lake.env.wall_ms() - since_ms > USUAL_TRANSACTION_MS_MAX)
-        {
-            cause.get_or_insert(format!(
-                "{partition} has an open transaction; see `ottla txn list`"
-            ));
-        }
-        let now = self.lake.env.now();
-        self.held_since = cause.as_ref().and(self.held_since.or(Some(now)));
-        let has_recovered = cause.is_none() && (self.history.failures == 0 || !self.has_changes());
-        if has_recovered
-            || self.held_since.is_some_and(|since| now.since(since) >= SILENT_PAUSE_MAX)
-        {
-            self.lake.progress.set_pause(self.topic, cause);
-        }
-    }
-
-    fn report(&mut self) {
-        let topic = self.topic;
-        let stored = &self.table.state.metadata.position;
-        let reported = self.history.lost_offsets.replace(stored.lost_offsets);
-        let new_losses = reported.map_or(0, |reported| (stored.lost_offsets - reported).max(0));
-        match stored.losses.last() {
-            Some(last) if new_losses > 0 => tracing::error!(
-                "{topic} has removed {new_losses} offsets before they were copied, lastly {} to {} of partition {}",
-                last.offsets.start,
-                last.offsets.end - 1,
-                last.partition
-            ),
-            Some(_) if reported.is_none() => tracing::warn!(
-                "the table of {topic} has lost {} offsets in earlier runs; its property ottla.lake.position lists them",
-                stored.lost_offsets
-            ),
-            _ => {}
-        }
-        let read = &self.reader.position;
-        self.lake.progress.update(topic, |table| {
-            table.lost_offsets += new_losses.cast_unsigned();
-            table.work_done = table.work_done.max(self.reader.work_done());
-            table.end_offsets =
-                self.reader.has_access().then(|| self.reader.end_offsets()).or(table.end_offsets);
-            if self.table.version() > 0 {
-                table.rows = Some(self.table.state.rows());
-                table.committed_offsets = Some(stored.offset_sum());
-                let complete = if self.reader.pending.count() == 0 { read } else { stored };
-                let held_since_ms = self.reader.open_transaction().map_or(i64::MAX, |(_, ms)| ms);
-                table.complete_ms =
-                    table.complete_ms.max(Some(complete.caught_up_ms.min(held_since_ms)));
-            } else if self.reader.has_access() {
-                table.committed_offsets =
-                    Some(read.offset_sum() - self.reader.pending.count() as i64);
-            }
-            table.complete_ms.get_or_insert(self.lake.env.wall_ms());
-        });
     }
 }
 
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 const POLL_PAUSE_PER_TABLE: Duration = Duration::from_millis(10);
 const USUAL_LOOKUP_MAX: Duration = Duration::from_millis(200);
-/// A transaction that stays open for longer shows as a pause.
-const USUAL_TRANSACTION_MS_MAX: i64 = 60_000;
 const MEMORY_PAUSE: Duration = Duration::from_millis(10);
 const DUE_CHECK_PAUSE: Duration = Duration::from_millis(250);
-const SILENT_PAUSE_MAX: Duration = Duration::from_secs(4);
 const HINT_CHECK_MIN: Duration = Duration::from_secs(2);
 const HINT_CHECK_MAX: Duration = Duration::from_secs(60);
 const IDLE_COMMIT_MS_MIN: i64 = 600_000;

@@ -59,7 +59,7 @@ pub(crate) enum Command {
     Backup(crate::backup::BackupCommand),
     /// Keep topics as Apache Iceberg tables in a folder or a bucket, for SQL engines.
     #[cfg(feature = "lake")]
-    Lake(crate::lake::LakeFlags),
+    Lake(Box<crate::lake::LakeFlags>),
     /// List, describe and abort transactions.
     #[command(subcommand, alias = "transactions")]
     #[cfg(feature = "tools")]

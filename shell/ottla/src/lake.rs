@@ -1,14 +1,17 @@
 //! `ottla lake`: reads the flags, runs the writers of the tables, and shows their progress and their outcomes.
 
+mod catalog;
+mod flags;
+mod proposal;
+
 use std::convert::Infallible;
 use std::io::IsTerminal;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use clap::Args;
 use ottla_env::Env;
 use ottla_env::os::{self, OsEnv};
-use ottla_env::store::StoreFault;
+use ottla_env::store::{StoreError, StoreFault};
 use ottla_http::MirrorPage;
 use ottla_lake::{
     Lake, LakeError, LakeOptions, LakeProgress, SchemaAnswer, SchemaSource, TableProgress,
@@ -16,71 +19,49 @@ use ottla_lake::{
 use ottla_mirror::NameChoice;
 use ottla_schema::framing::{RecordPart, SchemaIdentifier};
 use ottla_store::StoreVariables;
-use ottla_tools::commands::{ClusterFlags, RegistryFlags, SchemaLookup, endpoint};
+use ottla_tools::commands::{SchemaLookup, endpoint};
 use ottla_tools::exit::Exit;
 use ottla_tools::output::{self, CLEAR_LINE, escape_control};
 
-use crate::backup::flags::span;
+pub(crate) use self::flags::LakeFlags;
 use crate::logging;
 use crate::mirror::{fail, rewrite_line, serve_metrics};
-
-#[derive(Debug, Args)]
-pub(crate) struct LakeFlags {
-    /// Topics to copy, as regular expressions for whole names. New topics that match are copied too.
-    #[arg(required = true, value_name = "TOPIC")]
-    topics: Vec<String>,
-    /// A folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Each table is below it, with its topic's name.
-    #[arg(long, value_name = "URL")]
-    to: String,
-    /// Topics to leave out; repeat the flag for more.
-    #[arg(long, value_name = "PATTERN")]
-    exclude: Vec<String>,
-    /// Commit new rows this often.
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = span)]
-    every: Duration,
-    /// Stop at the current end of the topics. Fails if a record is missing, unless compaction has replaced it.
-    #[arg(short, long)]
-    exit: bool,
-    /// With --exit: fail after this time without progress.
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = span, requires = "exit")]
-    give_up_after: Duration,
-    /// Ask no registry, and keep keys and values as text or bytes.
-    #[arg(long, conflicts_with = "registry")]
-    raw: bool,
-    /// Serve /metrics and /healthz at this address.
-    #[arg(long, value_name = "HOST:PORT")]
-    metrics: Option<String>,
-    /// Stop when the process with this id has ended.
-    #[arg(long, hide = true, value_name = "PID")]
-    with_parent: Option<u32>,
-    #[command(flatten)]
-    registry: RegistryFlags,
-    #[command(flatten)]
-    cluster: ClusterFlags,
-}
 
 pub(crate) fn run(flags: &LakeFlags) -> Exit {
     logging::start();
     if flags.with_parent.is_some_and(|parent| !os::end_with_parent(parent).unwrap_or(false)) {
         return fail(Exit::Failed, "the process of --with-parent cannot be watched");
     }
-    match os::run(Some(1), async |env: OsEnv| copy(&env, flags).await) {
+    let work = async |env: OsEnv| match &flags.to {
+        Some(url) if !flags.propose_columns => copy(&env, flags, url).await,
+        _ => proposal::print(&env, flags).await,
+    };
+    match os::run(Some(1), work) {
         Ok(Ok(exit)) => exit,
         Ok(Err((exit, reason))) => fail(exit, &reason),
         Err(error) => fail(Exit::Failed, &format!("cannot start threads: {error}")),
     }
 }
 
-async fn copy(env: &OsEnv, flags: &LakeFlags) -> Result<Exit, (Exit, String)> {
+async fn copy(env: &OsEnv, flags: &LakeFlags, url: &str) -> Result<Exit, (Exit, String)> {
     let usage = |reason| (Exit::Usage, reason);
     let topics = NameChoice::new(&flags.topics, &flags.exclude).map_err(usage)?;
-    let store =
-        ottla_store::open_shared(env, &flags.to, &StoreVariables::of_process()).map_err(usage)?;
-    crate::drop_in::volumes::warn_of_store(&flags.to);
+    let store = ottla_store::open_shared(env, url, &StoreVariables::of_process()).map_err(usage)?;
+    let settings = flags.settings().map_err(usage)?;
+    let _catalog = catalog::serve(env, &flags.catalog, &store).await?;
+    if flags.topics.is_empty() {
+        let page: MirrorPage = Arc::new(|_| String::new());
+        let page = Arc::new(OnceLock::from(page));
+        let _http = serve_metrics(env, flags.metrics.as_deref(), &page).await?;
+        os::shutdown_signal().map_err(without_signals)?.next().await;
+        return Ok(Exit::Done);
+    }
+    crate::drop_in::volumes::warn_of_store(url);
     let client = endpoint::connect(env, &flags.cluster).await?;
     let mut options = LakeOptions {
         topics,
         schemas: None,
+        settings,
         commit_interval: flags.every,
         until_caught_up: flags.exit,
         stall_max: flags.give_up_after,
@@ -96,8 +77,7 @@ async fn copy(env: &OsEnv, flags: &LakeFlags) -> Result<Exit, (Exit, String)> {
     let page: MirrorPage = Arc::new(move |_| progress.metrics(clock.wall_ms()));
     let _http =
         serve_metrics(env, flags.metrics.as_deref(), &Arc::new(OnceLock::from(page))).await?;
-    let mut signals = os::shutdown_signal()
-        .map_err(|error| (Exit::Failed, format!("cannot listen for signals: {error}")))?;
+    let mut signals = os::shutdown_signal().map_err(without_signals)?;
     let mut running = Box::pin(lake.run());
     let mut is_interrupted = false;
     let ended = loop {
@@ -117,44 +97,60 @@ async fn copy(env: &OsEnv, flags: &LakeFlags) -> Result<Exit, (Exit, String)> {
         output::log(CLEAR_LINE);
     }
     ended.map_err(|error| (exit_of(&error, is_interrupted), error.to_string()))?;
+    Ok(summarize(store.url(), &lake.progress, is_interrupted))
+}
+
+fn without_signals(error: std::io::Error) -> (Exit, String) {
+    (Exit::Failed, format!("cannot listen for signals: {error}"))
+}
+
+fn summarize(url: &str, progress: &LakeProgress, is_interrupted: bool) -> Exit {
     let mut exit = Exit::Done;
-    for (topic, table) in lake.progress.tables() {
+    for (topic, table) in progress.tables() {
         if let Some(rows) = table.rows {
             let errors = (table.error_rows > 0)
                 .then(|| format!(" ({} with a kafka_error)", table.error_rows));
             output::print(&format!(
-                "{}/{topic}: added {} rows{}, {rows} in all\n",
-                store.url(),
+                "{url}/{topic}: added {} rows{}, {rows} in all\n",
                 table.added_rows,
                 errors.unwrap_or_default()
             ));
         }
+        if let Some(summary) = table.error_summary(&topic) {
+            output::eprint_line(&format!("warning: {summary}"));
+        }
+        let doubt = table.possible_loss().map(LakeError::Refused);
         let loss = (table.lost_offsets > 0).then(|| {
             LakeError::Refused(format!(
                 "{} offsets are lost, because the topic has removed them before they were copied",
                 table.lost_offsets
             ))
         });
-        for error in table.upkeep_failures.into_iter().chain([loss, table.failure]).flatten() {
+        for error in table.upkeep_failures.into_iter().chain([loss, doubt, table.failure]).flatten()
+        {
             exit = fail(
                 exit_of(&error, is_interrupted),
                 &format!("{topic}: {}", escape_control(&error.to_string())),
             );
         }
     }
-    Ok(exit)
+    exit
 }
 
 fn exit_of(error: &LakeError, is_interrupted: bool) -> Exit {
     match error {
         LakeError::Cluster(error) => endpoint::exit_of(error),
-        LakeError::Store(_, error) if error.fault == StoreFault::Denied => Exit::Denied,
+        LakeError::Store(_, error) => exit_of_store(error),
         LakeError::Registry { is_denied: true, .. } => Exit::Denied,
         LakeError::NoTopic(_) => Exit::NotFound,
         LakeError::Unfinished(_) if is_interrupted => Exit::Interrupted,
         LakeError::Unfinished(_) => Exit::TimedOut,
         _ => Exit::Failed,
     }
+}
+
+fn exit_of_store(error: &StoreError) -> Exit {
+    if error.fault == StoreFault::Denied { Exit::Denied } else { Exit::Failed }
 }
 
 struct RegistrySchemas(SchemaLookup);
@@ -204,6 +200,7 @@ fn progress_line(tables: &[TableProgress], now_ms: i64) -> String {
         (sum(|table| table.lag().unwrap_or(0)), "not committed yet"),
         (sum(|table| table.error_rows), "with a kafka_error"),
         (sum(|table| table.lost_offsets), "LOST"),
+        (sum(|table| table.possibly_lost_offsets), "possibly tombstones"),
         (sum(|table| table.pause.is_some().into()), "PAUSED"),
         (sum(|table| table.failure.is_some().into()), "STOPPED"),
     ];

@@ -256,5 +256,5 @@ fn line(all: &MirrorSummary, bytes_per_second: u64) -> String {
 
 const NAME_WIDTH_MAX: usize = 40;
 const WORKERS: usize = 2;
-const HTTP_KEY: &str = "ottla.http.listen";
+pub(crate) const HTTP_KEY: &str = "ottla.http.listen";
 const LOGIN_CHECK_MAX: Duration = Duration::from_secs(2);

@@ -52,6 +52,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("shell", "ottla-http-records", 9),
     ("shell", "ottla-http-registry", 10),
     ("shell", "ottla-http-proxy", 10),
+    ("shell", "ottla-http-catalog", 10),
     ("shell", "ottla-http-console", 10),
     ("shell", "ottla", 11),
     ("shell", "ottla-sim", 8),

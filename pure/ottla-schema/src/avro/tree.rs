@@ -2,8 +2,8 @@
 
 use ottla_trees::CollectTree;
 
-use super::model::{AvroSchema, AvroShape, AvroType, DecimalDigits};
-use crate::type_tree::{RecordType, TypeTree, ValueType};
+use super::model::{AvroField, AvroSchema, AvroShape, AvroType, DecimalDigits};
+use crate::type_tree::{FieldIdentity, RecordType, TypeTree, ValueType};
 
 impl AvroSchema {
     pub(crate) fn type_tree(&self) -> TypeTree {
@@ -43,8 +43,19 @@ fn type_of(this: &AvroType) -> ValueType {
         AvroShape::Map(values) => ValueType::Map(*values),
         AvroShape::Union(branches) => ValueType::Union(branches.clone()),
         AvroShape::Record { fields, .. } => {
+            let identities = fields.iter().map(identity_of).collect();
             let fields = Vec::from_iter(fields.iter().map(|field| (field.name.clone(), field.of)));
-            ValueType::Record(RecordType { by_name: fields.iter().cloned().collect_map(), fields })
+            let by_name = fields.iter().cloned().collect_map();
+            let name = this.label().to_owned();
+            ValueType::Record(RecordType { name, fields, by_name, identities })
         }
+    }
+}
+
+fn identity_of(field: &AvroField) -> FieldIdentity {
+    if field.aliases.is_empty() {
+        FieldIdentity::Name
+    } else {
+        FieldIdentity::Aliases(field.aliases.clone())
     }
 }

@@ -68,7 +68,7 @@ impl SchemaGraph {
         let mut pending = VecDeque::from([(root, resolver, draft)]);
         let mut nodes = Vec::new();
         while let Some((value, resolver, draft)) = pending.pop_front() {
-            let Subschema { checks, has_default, has_format, below } =
+            let Subschema { checks, has_default, has_format, time, below } =
                 Subschema::read(value, draft)?;
             let mut children = Vec::new();
             for (keyword, key, child) in below.into_iter().flat_map(|(keyword, all)| {
@@ -89,7 +89,8 @@ impl SchemaGraph {
                     resolver.lookup(reference).map_err(unresolved)?.into_inner(),
                 ));
             }
-            let mut node = Subschema { checks, has_default, has_format, below: BTreeMap::new() };
+            let mut node =
+                Subschema { checks, has_default, has_format, time, below: BTreeMap::new() };
             for (keyword, key, child) in children {
                 let next = positions.len();
                 let position = *positions.entry(std::ptr::from_ref(child.0)).or_insert(next);

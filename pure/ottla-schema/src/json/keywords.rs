@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use referencing::Draft;
 use serde_json::{Map, Value, json};
 
+use crate::calendar::TimeKind;
 use crate::error::SchemaError;
 
 /// One subschema without its annotations. `T` is the type that refers to a child subschema, by default an index.
@@ -14,6 +15,8 @@ pub(super) struct Subschema<T = usize> {
     pub(super) checks: Map<String, Value>,
     pub(super) has_default: bool,
     pub(super) has_format: bool,
+    /// The meaning of a text, if its `format` is that of a date or an instant.
+    pub(super) time: Option<TimeKind>,
     pub(super) below: BTreeMap<&'static str, BTreeMap<SubschemaKey, T>>,
 }
 
@@ -44,6 +47,7 @@ impl<'a> Subschema<&'a Value> {
         let mut this = Self {
             checks: Map::new(),
             has_format: false,
+            time: None,
             has_default: value.get("default").is_some(),
             below: BTreeMap::new(),
         };
@@ -56,6 +60,11 @@ impl<'a> Subschema<&'a Value> {
                     && matches!(draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7) => {}
             Value::Object(members) => {
                 this.has_format = members.contains_key("format");
+                this.time = match members.get("format").and_then(Value::as_str) {
+                    Some("date") => Some(TimeKind::Date),
+                    Some("date-time") => Some(TimeKind::Instant),
+                    _ => None,
+                };
                 this.read_checks(members);
                 this.read_below(members)?;
             }

@@ -8,6 +8,7 @@ mod members;
 mod outline;
 mod rules;
 mod schema;
+mod tree;
 mod validator;
 mod walk;
 mod writer;

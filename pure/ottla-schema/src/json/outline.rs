@@ -57,7 +57,11 @@ impl JsonSchema {
     }
 
     /// Returns the subschemas in `pending`, and all that apply to the same value through `$ref`, `allOf` and the like.
-    fn in_place(&self, mut pending: Vec<usize>) -> Vec<&Subschema> {
+    fn in_place(&self, pending: Vec<usize>) -> Vec<&Subschema> {
+        self.positions_in_place(pending).into_iter().map(|at| &self.graph.nodes[at]).collect()
+    }
+
+    pub(super) fn positions_in_place(&self, mut pending: Vec<usize>) -> BTreeSet<usize> {
         let mut seen = BTreeSet::new();
         while let Some(at) = pending.pop() {
             if seen.insert(at) {
@@ -65,12 +69,12 @@ impl JsonSchema {
                 pending.extend(keywords.iter().flat_map(|one| self.graph.nodes[at].all(one)));
             }
         }
-        seen.into_iter().map(|at| &self.graph.nodes[at]).collect()
+        seen
     }
 }
 
 /// The items of a keyword's list, or its only value.
-fn listed<'a>(node: &'a Subschema, keyword: &str) -> std::slice::Iter<'a, Value> {
+pub(super) fn listed<'a>(node: &'a Subschema, keyword: &str) -> std::slice::Iter<'a, Value> {
     match node.checks.get(keyword) {
         Some(Value::Array(items)) => items.iter(),
         Some(only) => std::slice::from_ref(only).iter(),
@@ -78,7 +82,7 @@ fn listed<'a>(node: &'a Subschema, keyword: &str) -> std::slice::Iter<'a, Value>
     }
 }
 
-fn type_of(value: &Value) -> &str {
+pub(super) fn type_of(value: &Value) -> &str {
     match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",

@@ -12,6 +12,8 @@ use crate::limits::{MAX_CHECK_STEPS, payload_steps};
 pub(crate) struct JsonSchema {
     pub(super) graph: SchemaGraph,
     validator: BoundedValidator,
+    /// The `title` or else the `$id` of the whole schema.
+    pub(crate) title: Option<String>,
 }
 
 impl JsonSchema {
@@ -27,9 +29,10 @@ impl JsonSchema {
                 .map_err(|error| not_json(text, &error).within(format_args!("reference {name}")))?;
             documents.push(((*name).to_owned(), document));
         }
-        let root = serde_json::from_str(text).map_err(|error| not_json(text, &error))?;
+        let root: Value = serde_json::from_str(text).map_err(|error| not_json(text, &error))?;
+        let title = ["title", "$id"].iter().find_map(|key| Some(root[key].as_str()?.to_owned()));
         let graph = SchemaGraph::build(root, documents)?;
-        Ok((Self { validator: BoundedValidator::compile(&graph)?, graph }, canonical))
+        Ok((Self { validator: BoundedValidator::compile(&graph)?, graph, title }, canonical))
     }
 
     pub(crate) fn flaws(&self) -> Vec<SchemaError> {

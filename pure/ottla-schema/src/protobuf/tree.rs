@@ -6,17 +6,19 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::compile::ProtobufSchema;
 use crate::calendar::TimeKind;
-use crate::type_tree::{RecordType, TypeTree, ValueType};
+use crate::type_tree::{FieldIdentity, RecordType, TypeTree, ValueType};
 
 impl ProtobufSchema {
     pub(crate) fn type_tree(&self, path: &[i32]) -> Option<TypeTree> {
         let mut builder = TypeTreeBuilder::default();
         let root = builder.single(Kind::Message(self.messages_at(path).into_iter().next()?));
         while let Some((at, message)) = builder.pending.pop() {
-            let mut record = RecordType::default();
+            let name = message.full_name().to_owned();
+            let mut record = RecordType { name, ..RecordType::default() };
             for field in message.fields() {
                 let of = builder.field(&field);
                 record.fields.push((field.name().to_owned(), of));
+                record.identities.push(FieldIdentity::Number(field.number()));
                 record.by_name.entry(field.json_name().to_owned()).or_insert(of);
                 record.by_name.insert(field.name().to_owned(), of);
             }

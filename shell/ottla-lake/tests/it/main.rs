@@ -4,6 +4,7 @@
 mod world;
 
 mod faults;
+mod settings;
 mod stored;
 mod topics;
 mod upkeep;

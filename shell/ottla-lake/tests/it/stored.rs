@@ -1,28 +1,53 @@
-//! A table of format 1, as 0.6.0 has written it to a bucket, can be continued and merged.
+//! A table of each format, as its release has written it to a bucket, can be continued and merged.
 
 use ottla_env::store::Store;
 use ottla_iceberg::names;
+use ottla_iceberg::properties::{ErrorRows, TableSettings};
 
 use crate::world::{TableView, run};
 
+type StoredObjects = [(&'static str, &'static [u8]); 5];
+
 macro_rules! stored {
-    ($name:literal) => {
-        (concat!("t/", $name), include_bytes!(concat!("../stored/", $name)))
+    ($format:literal: $($name:literal),*) => {
+        [$((concat!("t/", $name), include_bytes!(concat!("../stored/", $format, "/", $name)))),*]
     };
 }
 
-const OBJECTS: [(&str, &[u8]); 5] = [
-    stored!("data/0000000001-99c09338db948151-s0.parquet"),
-    stored!("metadata/0000000001-f5a50b3ed0a43cb0-list.avro"),
-    stored!("metadata/0000000001-f5a50b3ed0a43cb0-m0.avro"),
-    stored!("metadata/v1.metadata.json"),
-    stored!("metadata/version-hint.text"),
-];
+const FORMAT_1: StoredObjects = stored!(1:
+    "data/0000000001-99c09338db948151-s0.parquet",
+    "metadata/0000000001-f5a50b3ed0a43cb0-list.avro",
+    "metadata/0000000001-f5a50b3ed0a43cb0-m0.avro",
+    "metadata/v1.metadata.json",
+    "metadata/version-hint.text"
+);
+const FORMAT_2: StoredObjects = stored!(2:
+    "data/0000000001-e66eb6ec95203381-s1.parquet",
+    "metadata/0000000001-a87ec2e50e2e6b25-list.avro",
+    "metadata/0000000001-a87ec2e50e2e6b25-m0.avro",
+    "metadata/v1.metadata.json",
+    "metadata/version-hint.text"
+);
 
 #[test]
 fn a_table_of_format_1_keeps_its_rows() {
-    run(1, 1, async |world, store| {
-        for (name, bytes) in OBJECTS {
+    let errors = ErrorRows { count: 0, uncounted_rows: 2 };
+    continue_table(FORMAT_1, TableSettings::default(), errors);
+}
+
+#[test]
+fn a_table_of_format_2_keeps_its_rows_and_its_settings() {
+    let settings = TableSettings {
+        columns: "n:long".parse().unwrap(),
+        drops_json_text: true,
+        snapshot_age_ms: Some(2 * 86_400_000),
+    };
+    continue_table(FORMAT_2, settings, ErrorRows { count: 1, uncounted_rows: 0 });
+}
+
+fn continue_table(objects: StoredObjects, settings: TableSettings, errors: ErrorRows) {
+    run(1, 1, async move |world, store| {
+        for (name, bytes) in objects {
             store.put(name, bytes.into()).await.unwrap();
         }
         assert!(
@@ -31,6 +56,8 @@ fn a_table_of_format_1_keeps_its_rows() {
         let mut metadata = TableView::of(&store).metadata(2);
         assert_eq!(metadata.location, "sim://store/t", "the paths are corrected all the same");
         assert_eq!(metadata.position.offset_sum(), 2);
+        assert_eq!(metadata.properties.settings, settings);
+        assert_eq!(metadata.properties.error_rows, errors);
         // The sample is of another cluster. Without a position, it takes this one's topic.
         metadata.position = Default::default();
         store.put(&format!("t/{}", names::version(2)), metadata.encode().into()).await.unwrap();

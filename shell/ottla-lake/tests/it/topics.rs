@@ -43,8 +43,8 @@ fn deleted_offsets_are_recorded_and_added_partitions_followed() {
 }
 
 #[test]
-fn compacted_offsets_are_lost_only_after_a_pause_that_outlasts_tombstones() {
-    for (minutes, is_lost) in [(60, false), (25 * 60, true)] {
+fn compacted_offsets_are_in_doubt_only_after_a_pause_that_clearly_outlasts_tombstones() {
+    for (minutes, is_in_doubt) in [(60, false), (25 * 60, false), (27 * 60, true)] {
         run(1, 1, async |world, store| {
             let settings = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
             let changes = settings.map(|(key, value)| ConfigChange::Set(key.into(), value.into()));
@@ -62,8 +62,8 @@ fn compacted_offsets_are_lost_only_after_a_pause_that_outlasts_tombstones() {
             let table = world.copy(&store).await;
             assert!(table.added_rows < 6);
             assert_eq!(
-                (table.failure, table.lost_offsets),
-                (None, if is_lost { 6 - table.added_rows } else { 0 })
+                (table.failure, table.lost_offsets, table.possibly_lost_offsets),
+                (None, 0, if is_in_doubt { 6 - table.added_rows } else { 0 })
             );
         });
     }

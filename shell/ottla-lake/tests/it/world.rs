@@ -69,6 +69,7 @@ pub(crate) fn options(until_caught_up: bool) -> LakeOptions {
     LakeOptions {
         topics: NameChoice::new(&["t".to_owned()], &[]).unwrap(),
         schemas: None,
+        settings: Default::default(),
         commit_interval: Duration::from_millis(500),
         until_caught_up,
         stall_max: Duration::from_secs(300),
@@ -183,8 +184,23 @@ impl TableView {
     }
 
     pub(crate) fn files(&self, version: i64) -> Vec<Bytes> {
-        let listed =
-            manifest::decode_list(self.object(self.metadata(version).manifest_list())).unwrap();
+        self.files_of(self.metadata(version).manifest_list())
+    }
+
+    /// The rows in the files of each snapshot that the current version lists.
+    pub(crate) fn rows_of_snapshots(&self) -> Vec<i64> {
+        let file: serde_json::Value =
+            serde_json::from_slice(self.object(&names::version(self.version()))).unwrap();
+        let rows =
+            |file| SerializedFileReader::new(file).unwrap().metadata().file_metadata().num_rows();
+        let lists = file["snapshots"].as_array().unwrap().iter().map(|snapshot| {
+            snapshot["manifest-list"].as_str().unwrap().strip_prefix("sim://store/t/").unwrap()
+        });
+        lists.map(|list| self.files_of(list).into_iter().map(rows).sum()).collect()
+    }
+
+    fn files_of(&self, manifest_list: &str) -> Vec<Bytes> {
+        let listed = manifest::decode_list(self.object(manifest_list)).unwrap();
         let files = listed.iter().flat_map(|one| manifest::decode(self.object(&one.name)).unwrap());
         files.map(|file| self.object(&file.name).clone()).collect()
     }

@@ -1,0 +1,165 @@
+//! Decides how the values of one commit become columns, and adds those columns to the table.
+
+use std::collections::BTreeMap;
+
+use ottla_schema::framing::{RecordPart, SchemaIdentifier, take_zigzag};
+use ottla_schema::{ParsedSchema, SchemaFormat, TypeTree, ValueType};
+
+use crate::evolution::SchemaEvolution;
+use crate::fields::ValueFields;
+use crate::pending::PendingRecords;
+use crate::plan::ShreddingPlan;
+use crate::properties::TableProperties;
+use crate::schema::TableSchema;
+
+/// The registry's answers: a schema, or the reason why there is none. A key or value whose identifier is missing here is not decoded.
+pub type KnownSchemas = BTreeMap<(RecordPart, SchemaIdentifier), Result<ParsedSchema, String>>;
+
+pub(crate) struct ValuePlans {
+    /// By the value's schema, and Protobuf's message path.
+    pub(crate) by_schema: BTreeMap<(SchemaIdentifier, Vec<i32>), SchemaPlan>,
+    /// For JSON values whose schema gives no columns, or that have none.
+    pub(crate) declared: Option<PlanOrReason>,
+    /// The leaf of `kafka_value_type`, if one of the values needs it.
+    pub(crate) type_leaf: Option<usize>,
+}
+
+pub(crate) struct SchemaPlan {
+    /// `None` for a JSON Schema that names no types.
+    pub(crate) columns: Option<PlanOrReason>,
+    pub(crate) type_names: TypeNames,
+}
+
+pub(crate) type PlanOrReason = Result<ShreddingPlan, String>;
+
+/// The names of the record types that the values of one schema have. Other types have an empty name.
+pub(crate) enum TypeNames {
+    Only(String),
+    /// The schema is a union of Avro.
+    ByBranch(Vec<String>),
+}
+
+impl ValuePlans {
+    pub(crate) fn new(
+        records: &PendingRecords,
+        known: &KnownSchemas,
+        properties: &TableProperties,
+        table_rows: i64,
+        evolution: &mut SchemaEvolution,
+    ) -> ValuePlans {
+        let had_only_text = evolution.schema.fields == TableSchema::default().fields;
+        let mut type_column = None;
+        let mut placed = Vec::new();
+        let mut has_json_columns = false;
+        for (key, parsed) in value_schemas(records, known) {
+            let Some(tree) = parsed.type_tree(&key.1).or_else(|| parsed.named_json_types()) else {
+                continue;
+            };
+            let type_names = TypeNames::new(parsed, &tree);
+            if type_column.is_none() && type_names.has_any() {
+                type_column = Some(evolution.place_type_name());
+            }
+            let is_json = parsed.format() == SchemaFormat::Json;
+            let fields = match ValueFields::new(&tree) {
+                Ok(fields) if is_json && fields.is_only_json() => None,
+                fields => Some(fields.and_then(|fields| place(fields, evolution))),
+            };
+            has_json_columns |= is_json && fields.is_some();
+            placed.push((key, fields, type_names));
+        }
+        let declared = &properties.settings.columns.0;
+        let last_id = evolution.schema.last_column_id();
+        let declared = (!declared.is_empty())
+            .then(|| place(ValueFields { fields: declared.clone(), is_record: true }, evolution));
+        if table_rows > 0 && evolution.schema.last_column_id() > last_id
+            || has_json_columns && had_only_text && properties.error_rows.uncounted_rows > 0
+        {
+            evolution.notes.push(format!("the new columns are null in the {table_rows} earlier rows, even if their JSON has these fields; a new table with another --to fills them from all that the topic still has"));
+        }
+        let schema = &evolution.schema;
+        let plan = |fields: Result<ValueFields, String>| {
+            fields.map(|fields| ShreddingPlan::new(&fields, schema))
+        };
+        let mut by_schema = BTreeMap::new();
+        for (key, fields, type_names) in placed {
+            by_schema.insert(key, SchemaPlan { columns: fields.map(plan), type_names });
+        }
+        let type_leaf = type_column.map(|column| schema.first_leaf(column));
+        ValuePlans { by_schema, declared: declared.map(plan), type_leaf }
+    }
+}
+
+fn place(mut value: ValueFields, evolution: &mut SchemaEvolution) -> Result<ValueFields, String> {
+    evolution.place(&mut value.fields).map(|()| value)
+}
+
+impl TypeNames {
+    fn new(parsed: &ParsedSchema, tree: &TypeTree) -> TypeNames {
+        let name_of = |of: &usize| match &tree.types[*of] {
+            ValueType::Record(record) => record.name.clone(),
+            _ => String::new(),
+        };
+        match (parsed.json_title(), &tree.types[tree.root]) {
+            (Some(title), _) => TypeNames::Only(title.to_owned()),
+            (None, ValueType::Union(branches)) => {
+                TypeNames::ByBranch(branches.iter().map(name_of).collect())
+            }
+            (None, _) => TypeNames::Only(name_of(&tree.root)),
+        }
+    }
+
+    fn has_any(&self) -> bool {
+        match self {
+            TypeNames::Only(name) => !name.is_empty(),
+            TypeNames::ByBranch(names) => names.iter().any(|name| !name.is_empty()),
+        }
+    }
+
+    pub(crate) fn of(&self, mut payload: &[u8]) -> Option<&str> {
+        let name = match self {
+            TypeNames::Only(name) => name,
+            TypeNames::ByBranch(names) => {
+                names.get(usize::try_from(take_zigzag(&mut payload)?).ok()?)?
+            }
+        };
+        (!name.is_empty()).then_some(name)
+    }
+}
+
+/// The reason for the first value, if values name schemas and the registry has none of them.
+pub fn only_unknown_schemas<'a>(
+    records: &PendingRecords,
+    known: &'a KnownSchemas,
+) -> Option<&'a str> {
+    let values = records.identifiers.iter().filter(|(part, _)| *part == RecordPart::Value);
+    let mut reasons = values.filter_map(|named| known.get(named)).map(|one| one.as_ref().err());
+    let first = reasons.next()??;
+    reasons.all(|reason| reason.is_some()).then_some(first)
+}
+
+/// The schemas of the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.
+fn value_schemas<'a>(
+    records: &PendingRecords,
+    known: &'a KnownSchemas,
+) -> BTreeMap<(SchemaIdentifier, Vec<i32>), &'a ParsedSchema> {
+    let mut used = BTreeMap::new();
+    let mut has_paths = false;
+    for named in records.identifiers.iter().filter(|(part, _)| *part == RecordPart::Value) {
+        match known.get(named) {
+            Some(Ok(parsed)) if parsed.format() == SchemaFormat::Protobuf => has_paths = true,
+            Some(Ok(parsed)) => drop(used.insert((named.1, Vec::new()), parsed)),
+            _ => {}
+        }
+    }
+    if has_paths {
+        for index in 0..records.count() {
+            if let Some(framed) = records.get(index).framed(RecordPart::Value)
+                && let Some(Ok(parsed)) = known.get(&(RecordPart::Value, framed.identifier))
+                && let Ok((path, _)) = framed.split(parsed.format())
+            {
+                used.insert((framed.identifier, path), parsed);
+            }
+        }
+    }
+    used
+}

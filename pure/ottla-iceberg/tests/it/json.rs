@@ -1,0 +1,184 @@
+//! The cells of JSON values, with declared columns and with a JSON Schema.
+
+use ottla_iceberg::proposal::ValueSample;
+use ottla_random::SplitMix;
+use ottla_schema::SchemaFormat;
+use serde_json::{Value, json};
+
+use crate::table::TestTable;
+
+fn without_text(columns: &str) -> TestTable {
+    let mut table = TestTable::with_columns(columns);
+    table.state.metadata.properties.settings.drops_json_text = true;
+    table
+}
+
+#[test]
+fn each_type_takes_only_what_it_can_hold_exactly() {
+    let cases = [
+        (
+            "long",
+            "-7 21.0 1e3 9223372036854775807",
+            "-7 21 1000 9223372036854775807",
+            r#"21.5 "7" true 9223372036854775808 1e999999999 [1]"#,
+        ),
+        ("double", "9.9 12 -1e2", "9.9 12.0 -1E2", r#""9.9" 1e999 false"#),
+        ("boolean", "true false", "true false", r#"1 "true""#),
+        ("string", r#""Zürich" "a\"\u00e9""#, r#"Zürich a"é"#, r#"5 "\ud800" {}"#),
+        (
+            "decimal(10,2)",
+            r#"12.3 "-0.05" 1e2 0.100"#,
+            "12.30 -0.05 100.00 0.10",
+            r#"0.001 "" "x" 1e36"#,
+        ),
+        ("date", r#""1970-01-03" "1969-12-31""#, "2d -1d", r#""1970-02-30" 2"#),
+        (
+            "timestamp",
+            r#""1970-01-01T01:00:01.5+01:00""#,
+            "1500000us",
+            r#""1970-01-01T00:00:01" 1000"#,
+        ),
+        ("timestamp_ntz", r#""1970-01-01T00:00:01""#, "1000000us", r#""1970-01-01T00:00:01Z""#),
+        ("timestamp_ms", "1500 0.0019", "1500000us 1us", r#"1e15 "1500""#),
+        ("json", r#"{"a":[1.10]} "x""#, r#"{"a":[1.10]} "x""#, ""),
+    ];
+    for (of, fitting, cells, others) in cases {
+        let mut table = without_text(&format!("x:{of}"));
+        let values = |all: &str| {
+            Vec::from_iter(all.split_whitespace().map(|one| format!(r#"{{"x": {one} }}"#)))
+        };
+        let expected = Vec::from_iter(cells.split(' ').map(|cell| format!("x={cell}")));
+        assert_eq!(table.commit(&values(fitting)), expected, "{of}");
+        for value in values(others) {
+            let row = table.commit(&[&value]).remove(0);
+            assert!(
+                row.starts_with(&format!("kafka_value={value} kafka_error=value: field x: "))
+                    && !row.contains(" x="),
+                "{of}: {row}"
+            );
+        }
+        assert_eq!(table.state.metadata.properties.error_rows.count, values(others).len() as u64);
+    }
+}
+
+#[test]
+fn a_value_that_does_not_fit_keeps_its_text_and_its_other_fields() {
+    let values: [&[u8]; 7] = [
+        br#"{"room": "a", "celsius": "warm"}"#,
+        b"\xef\xbb\xbf{\"c\\u0065lsius\": 1, \"other\": [{}], \"celsius\": 2}",
+        br#"{"room": "a", "celsius": 1"#,
+        b"[1]",
+        b"\xff",
+        b"{}",
+        br#"{"room": null, "celsius": 3}"#,
+    ];
+    let expected = [
+        r#"kafka_value={"room": "a", "celsius": "warm"} kafka_error=value: field celsius: "warm" does not fit the type double room=a"#,
+        "celsius=2.0",
+        r#"kafka_value={"room": "a", "celsius": 1 kafka_error=value: this is not JSON: EOF while parsing an object at line 1 column 26"#,
+        "kafka_value=[1] kafka_error=value: this JSON is not an object",
+        "kafka_value_bytes=[255] kafka_error=value: this is not JSON: it is not text in UTF-8",
+        "",
+        "celsius=3.0",
+    ];
+    let mut table = without_text("celsius:double,room:string,humidty:long");
+    assert_eq!(table.commit(&values), expected);
+    assert_eq!(table.empty_columns, ["humidty"]);
+}
+
+#[test]
+fn nested_values_keep_their_shape() {
+    let mut table =
+        without_text("items[].sku:string,items[].sizes[]:long,labels{}:long,place.city:string");
+    let values = [
+        r#"{"items": [{"sizes": [1, null, 2]}, null, {"sku": "b", "sizes": []}], "labels": {"b": 1, "a": null, "b": 2}}"#,
+        r#"{"items": [], "labels": {}, "place": {}}"#,
+        r#"{"place": {"city": "Oslo"}}"#,
+    ];
+    let expected = [
+        r#"items=[{sku: null, sizes: [1, null, 2]}, null, {sku: "b", sizes: []}] labels={"a" -> null, "b" -> 2}"#,
+        "items=[] labels={} place={city: null}",
+        r#"place={city: "Oslo"}"#,
+    ];
+    assert_eq!(table.commit(&values), expected);
+}
+
+#[test]
+fn columns_that_come_late_say_that_earlier_rows_lack_them() {
+    let mut table = TestTable::new();
+    table.commit(&[r#"{"a": 1}"#]);
+    table.state.metadata.properties.settings.columns = "a:long".parse().unwrap();
+    assert_eq!(table.commit(&[r#"{"a": 2}"#]), [r#"kafka_value={"a": 2} a=2"#]);
+    assert!(table.notes[0].starts_with("the new columns are null in the 1 earlier rows"));
+    table.commit(&[r#"{"a": 3}"#]);
+    assert!(table.notes.is_empty());
+}
+
+#[test]
+fn a_json_schema_gives_columns_and_the_text_stays() {
+    let mut table = TestTable::new();
+    let reading = r#"{"title": "Reading", "properties": {"celsius": {"type": "number"}}}"#;
+    let values = [
+        table.value(SchemaFormat::Json, reading, &[], r#" {"celsius":9.9} "#),
+        table.value(SchemaFormat::Json, reading, &[], "["),
+        table.value(SchemaFormat::Json, "{}", &[], "[1.10]"),
+        table.value(
+            SchemaFormat::Json,
+            r#"{"type": "array", "items": {"type": "integer"}}"#,
+            &[],
+            "[1]",
+        ),
+    ];
+    let expected = [
+        r#"kafka_value={"celsius":9.9} kafka_value_type=Reading celsius=9.9"#,
+        "kafka_value_bytes=[0, 0, 0, 0, 2, 91] kafka_error=value: this is not JSON: EOF while parsing a list at line 1 column 1",
+        "kafka_value=[1.10]",
+        "kafka_value=[1] value=[1]",
+    ];
+    assert_eq!(table.commit(&values), expected);
+}
+
+/// Parquet's writer fails if the levels of a row are wrong, and its reader assembles them again.
+#[test]
+fn proposed_columns_fit_their_sample_and_any_other_value_is_one_row() {
+    for seed in 0..200 {
+        let mut random = SplitMix::new(seed);
+        let mut object = || {
+            json!({"a": any_json(&mut random, 3), "b": any_json(&mut random, 3), "c": 1})
+                .to_string()
+        };
+        let sampled = [object(), object()];
+        let others = Vec::from_iter((0..20).map(|_| object()));
+        let mut sample = ValueSample::default();
+        sampled.iter().for_each(|value| sample.add(value.as_bytes()));
+        let mut table = without_text(&sample.propose().unwrap().columns.to_string());
+        let alone = table.commit(&sampled);
+        assert_eq!(table.state.metadata.properties.error_rows.count, 0, "seed {seed}: {alone:?}");
+        let among_others = table.commit(&[&others[..], &sampled].concat());
+        assert_eq!(among_others[others.len()..], alone, "seed {seed}");
+    }
+}
+
+fn any_json(random: &mut SplitMix, depth: usize) -> Value {
+    match random.below(if depth == 0 { 1 } else { 4 }) {
+        0 => random
+            .pick(&[
+                Value::Null,
+                json!(1),
+                json!(u64::MAX),
+                json!(0.5),
+                json!("2027-01-05"),
+                json!("x"),
+                json!(true),
+            ])
+            .clone(),
+        1 => (0..random.below(3)).map(|_| any_json(random, depth - 1)).collect(),
+        _ => Value::Object(
+            (0..random.below(3))
+                .map(|_| {
+                    ((*random.pick(&["p", "P", "a.b", ""])).to_owned(), any_json(random, depth - 1))
+                })
+                .collect(),
+        ),
+    }
+}
