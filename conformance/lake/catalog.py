@@ -146,8 +146,12 @@ def status(url, method="GET", token=TOKEN, context=None):
 def check_refusals(uri, lake):
     tables = f"{uri}/v1/namespaces/kafka/tables"
     (lake.parent / "outside").symlink_to(lake / TOPIC)
+    (lake / "notes").mkdir()
+    for name in ("README", "notes/metadata"):
+        (lake / name).touch()
+    assert open_catalog(uri).list_tables("kafka") == [("kafka", TOPIC)]
     assert [status(f"{tables}/{TOPIC}", method) for method in ("GET", "HEAD", "POST", "DELETE")] == [200, 204, 406, 406]
-    assert [status(f"{tables}/{name}") for name in ("absent", "..%2Foutside", "%2E%2E")] == [404] * 3
+    assert [status(f"{tables}/{name}") for name in ("absent", "README", "..%2Foutside", "%2E%2E")] == [404] * 4
     assert [status(url, token="wrong") for url in (f"{uri}/v1/config", tables, f"{tables}/{TOPIC}")] == [401] * 3
     assert "--catalog-token-file" in ottla(f"lake --to {lake} --catalog 0.0.0.0:1", code=2)
 
@@ -224,9 +228,12 @@ def main():
         check_refusals(uri, lake)
         if spark:
             check_spark(spark)
-        writer.stop()
-        assert writer.process.returncode == 0
         check_bucket(folder, node, len(rows))
+        ottla(f"topic delete {TOPIC} --yes -b {node.address}")
+        assert writer.line("only the catalog goes on")
+        assert len(engines["DuckDB"]()) == len(rows)
+        writer.stop()
+        assert writer.process.returncode == 1
     print(f"catalog: {', '.join(engines)} find the {len(rows)} readings and their averages, while the writer commits and merges")
 
 

@@ -30,6 +30,29 @@ impl DeclaredColumns {
             _ => Err(format!("it names no properties of an object; {advice}")),
         }
     }
+
+    /// Adds the columns to the fields of a JSON Schema. Where both have one path, the declaration holds.
+    pub(crate) fn add_to(&self, fields: &mut Vec<ValueField>) {
+        replace_fields(fields, &self.0);
+    }
+}
+
+fn replace_fields(fields: &mut Vec<ValueField>, declared: &[ValueField]) {
+    for field in declared {
+        match fields.iter_mut().find(|own| own.name == field.name) {
+            Some(own) => replace_type(&mut own.of, &field.of),
+            None => fields.push(field.clone()),
+        }
+    }
+}
+
+fn replace_type(own: &mut FieldType, declared: &FieldType) {
+    match (own, declared) {
+        (FieldType::Struct(own), FieldType::Struct(declared)) => replace_fields(own, declared),
+        (FieldType::List(own), FieldType::List(declared))
+        | (FieldType::Map(own), FieldType::Map(declared)) => replace_type(own, declared),
+        (own, declared) => *own = declared.clone(),
+    }
 }
 
 impl FromStr for DeclaredColumns {

@@ -17,8 +17,16 @@ use crate::leaf::{LeafBuffer, NULLS_MAX};
 use crate::plan::{NodeKind, PlanNode, ShreddingPlan, StructPlan};
 use crate::schema::{DECIMAL_DIGITS, Primitive, TIMESTAMPS_MS};
 
+pub(crate) enum JsonFit {
+    Fits,
+    /// The value has none of the fields, so the row has nothing of it.
+    Empty,
+    /// The reason for the first member that does not fit.
+    Misfit(String),
+}
+
 impl ShreddingPlan {
-    /// Adds one row to each leaf after Kafka's own, and returns the reason for the first member that does not fit.
+    /// Adds one row to each leaf after Kafka's own.
     ///
     /// # Errors
     /// If no part of the value can be taken. The leaves may then have a part of the row.
@@ -26,21 +34,25 @@ impl ShreddingPlan {
         &self,
         text: &str,
         leaves: &mut [LeafBuffer],
-    ) -> Result<Option<String>, String> {
+    ) -> Result<JsonFit, String> {
         let NodeKind::Struct(plan) = &self.root.kind else { unreachable!("a row is a struct") };
         // Some programs on Windows begin a text with a byte order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let members = if self.is_record {
-            find_members(plan, text).map_err(|_| match whole_json(text) {
-                Ok(_) => "this JSON is not an object".to_owned(),
-                Err(reason) => reason,
+            find_members(plan, text).or_else(|_| match whole_json(text)? {
+                NULL => Ok(vec![NULL; plan.members.len()]),
+                _ => Err("this JSON is not an object".to_owned()),
             })?
         } else {
             vec![whole_json(text)?]
         };
         let mut shredder = JsonShredder { leaves, nulls: 0, misfit: None };
         shredder.add_members(&self.root, plan, &members, 0)?;
-        Ok(shredder.misfit)
+        Ok(match shredder.misfit {
+            Some(reason) => JsonFit::Misfit(reason),
+            None if members.iter().all(|json| *json == NULL) => JsonFit::Empty,
+            None => JsonFit::Fits,
+        })
     }
 }
 
@@ -236,7 +248,14 @@ fn misfit(node: &PlanNode, json: &str) -> String {
                 Primitive::Timestamp => Some(TimeKind::LocalInstant),
                 _ => None,
             };
-            let example = kind.map(|kind| format!(", which takes \"{}\"", kind.example()));
+            let is_local = |text: Cow<'_, str>| TimeKind::LocalInstant.nanos(&text).is_some();
+            let example = match kind {
+                Some(TimeKind::Instant) if unquoted(json).is_some_and(is_local) => Some(format!(
+                    ", because it has no time zone; declare --columns {}:timestamp_ntz",
+                    node.path
+                )),
+                _ => kind.map(|kind| format!(", which takes \"{}\"", kind.example())),
+            };
             type_name(&FieldType::Primitive(*of)) + &example.unwrap_or_default()
         }
         NodeKind::EpochMillis => type_name(&FieldType::EpochMillis),

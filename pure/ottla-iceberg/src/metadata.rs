@@ -22,6 +22,8 @@ pub struct TableMetadata {
     pub(crate) snapshots: Vec<Snapshot>,
     pub position: TopicPosition,
     pub properties: TableProperties,
+    /// Spark cannot read the manifest lists of format 1 as a table, so such a table needs a new snapshot even without new rows.
+    pub has_format_1: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +66,7 @@ impl TableMetadata {
             snapshots: Vec::new(),
             position,
             properties: TableProperties::default(),
+            has_format_1: false,
         }
     }
 
@@ -78,6 +81,10 @@ impl TableMetadata {
 
     fn current_snapshot(&self) -> &Snapshot {
         self.snapshots.last().expect("the first commit adds a snapshot")
+    }
+
+    pub fn snapshot_count(&self) -> usize {
+        self.snapshots.len()
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -153,8 +160,9 @@ impl TableMetadata {
             snapshots: Deserialize::deserialize(&file["snapshots"]).ok()?,
             position: serde_json::from_str(property(POSITION_KEY)?).ok()?,
             properties: TableProperties::default(),
+            has_format_1: property(FORMAT_KEY)? == FORMAT_1,
         };
-        metadata.properties = if property(FORMAT_KEY)? == FORMAT_1 {
+        metadata.properties = if metadata.has_format_1 {
             let uncounted_rows = metadata.snapshots.last()?.summary.total_records.parse().ok()?;
             TableProperties {
                 field_columns: FieldColumns::of_format_1(metadata.schemas.last()?),

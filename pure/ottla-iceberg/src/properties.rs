@@ -38,6 +38,12 @@ pub struct ErrorRows {
     pub uncounted_rows: u64,
 }
 
+impl TableProperties {
+    pub(crate) fn has_rows_of_format_1(&self) -> bool {
+        self.error_rows.uncounted_rows > 0
+    }
+}
+
 impl SettingChanges {
     pub fn applied_to(&self, stored: &TableSettings) -> TableSettings {
         TableSettings {

@@ -10,7 +10,7 @@ use crate::data_file::{
     DataFileWriter, EncodedFile, EncodingHints, ROW_GROUP_BYTES, SMALL_FILE_BYTES,
 };
 use crate::evolution::SchemaEvolution;
-use crate::json_shredder::whole_json;
+use crate::json_shredder::{JsonFit, whole_json};
 use crate::leaf::LeafBuffer;
 use crate::parquet_schema;
 use crate::pending::{PendingRecord, PendingRecords};
@@ -255,8 +255,12 @@ impl<'a> RowEncoder<'a> {
             Err(reason) => Err(reason.clone()),
         };
         let is_shredded = shredded.is_ok();
-        let error = shredded.unwrap_or_else(Some);
-        let drops_text = self.properties.settings.drops_json_text && error.is_none();
+        let drops_text =
+            self.properties.settings.drops_json_text && matches!(shredded, Ok(JsonFit::Fits));
+        let error = match shredded {
+            Ok(JsonFit::Fits | JsonFit::Empty) => None,
+            Ok(JsonFit::Misfit(reason)) | Err(reason) => Some(reason),
+        };
         let plain = if drops_text { PlainCells::default() } else { PlainCells::text(text) };
         ValueCells { plain, is_shredded, type_name: None, error }
     }

@@ -134,6 +134,13 @@ impl TableSchema {
     }
 }
 
+impl Column {
+    /// The highest id of this column and of those in it.
+    pub(crate) fn last_id(&self) -> i32 {
+        last_id(std::slice::from_ref(self))
+    }
+}
+
 impl ColumnType {
     /// The number of Parquet's columns for this type.
     pub(crate) fn leaf_count(&self) -> usize {

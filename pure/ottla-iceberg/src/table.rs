@@ -79,8 +79,9 @@ impl TableState {
         };
         // Some engines show the columns of the current snapshot.
         let snapshot_schema = metadata.snapshots.last().map(|snapshot| snapshot.schema_id);
-        let needs_snapshot =
-            !added.is_empty() || snapshot_schema != Some(metadata.schema().schema_id);
+        let needs_snapshot = std::mem::take(&mut metadata.has_format_1)
+            || !added.is_empty()
+            || snapshot_schema != Some(metadata.schema().schema_id);
         let objects =
             if needs_snapshot { next.add_snapshot(replaced, added, random) } else { Vec::new() };
         next.metadata.expire_snapshots(now_ms);

@@ -25,7 +25,10 @@ pub(crate) struct ValuePlans {
 }
 
 pub(crate) struct SchemaPlan {
-    /// `None` for a JSON Schema that names no types.
+    /// `None` for a JSON Schema that names no types, or in a table with rows of format 1.
+    ///
+    /// Queries of such a table take the fields from the text, and call them by their names. SQL prefers a column to an alias, so a new
+    /// column would hide the earlier rows from these queries. Only a declaration adds columns to it.
     pub(crate) columns: Option<PlanOrReason>,
     pub(crate) type_names: TypeNames,
 }
@@ -48,6 +51,7 @@ impl ValuePlans {
         evolution: &mut SchemaEvolution,
     ) -> ValuePlans {
         let had_only_text = evolution.schema.fields == TableSchema::default().fields;
+        let last_id = evolution.schema.last_column_id();
         let mut type_column = None;
         let mut placed = Vec::new();
         let mut has_json_columns = false;
@@ -61,20 +65,25 @@ impl ValuePlans {
             }
             let is_json = parsed.format() == SchemaFormat::Json;
             let fields = match ValueFields::new(&tree) {
+                _ if is_json && properties.has_rows_of_format_1() => None,
                 Ok(fields) if is_json && fields.is_only_json() => None,
+                Ok(mut value) if is_json && value.is_record => {
+                    properties.settings.columns.add_to(&mut value.fields);
+                    Some(place(value, evolution))
+                }
                 fields => Some(fields.and_then(|fields| place(fields, evolution))),
             };
             has_json_columns |= is_json && fields.is_some();
             placed.push((key, fields, type_names));
         }
         let declared = &properties.settings.columns.0;
-        let last_id = evolution.schema.last_column_id();
         let declared = (!declared.is_empty())
             .then(|| place(ValueFields { fields: declared.clone(), is_record: true }, evolution));
-        if table_rows > 0 && evolution.schema.last_column_id() > last_id
-            || has_json_columns && had_only_text && properties.error_rows.uncounted_rows > 0
+        let is_new = |value: &ValueFields| has_new_column(value, &evolution.schema, last_id);
+        if table_rows > 0
+            && (has_json_columns && had_only_text || declared.iter().flatten().any(is_new))
         {
-            evolution.notes.push(format!("the new columns are null in the {table_rows} earlier rows, even if their JSON has these fields; a new table with another --to fills them from all that the topic still has"));
+            evolution.notes.push(format!("the new columns are null in the {table_rows} earlier rows, even if their JSON has these fields, and hide a query's alias of the same name; a new table with another --to fills them from all that the topic still has"));
         }
         let schema = &evolution.schema;
         let plan = |fields: Result<ValueFields, String>| {
@@ -91,6 +100,11 @@ impl ValuePlans {
 
 fn place(mut value: ValueFields, evolution: &mut SchemaEvolution) -> Result<ValueFields, String> {
     evolution.place(&mut value.fields).map(|()| value)
+}
+
+/// Whether one of the placed fields has a column, or a nested one, with an id above `last_id`.
+fn has_new_column(value: &ValueFields, schema: &TableSchema, last_id: i32) -> bool {
+    value.fields.iter().any(|field| schema.fields[field.column].last_id() > last_id)
 }
 
 impl TypeNames {
@@ -126,7 +140,8 @@ impl TypeNames {
     }
 }
 
-/// The reason for the first value, if values name schemas and the registry has none of them.
+/// The reason for the first value, if most values name schemas and the registry has none of them. A stray one among plain values is only
+/// a bad record.
 pub fn only_unknown_schemas<'a>(
     records: &PendingRecords,
     known: &'a KnownSchemas,
@@ -134,7 +149,13 @@ pub fn only_unknown_schemas<'a>(
     let values = records.identifiers.iter().filter(|(part, _)| *part == RecordPart::Value);
     let mut reasons = values.filter_map(|named| known.get(named)).map(|one| one.as_ref().err());
     let first = reasons.next()??;
-    reasons.all(|reason| reason.is_some()).then_some(first)
+    if reasons.any(|reason| reason.is_none()) {
+        return None;
+    }
+    let all = (0..records.count()).map(|index| records.get(index));
+    let with_value = all.filter(|record| record.value.is_some());
+    let named = with_value.clone().filter(|record| record.framed(RecordPart::Value).is_some());
+    (2 * named.count() >= with_value.count()).then_some(first)
 }
 
 /// The schemas of the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.

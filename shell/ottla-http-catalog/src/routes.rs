@@ -40,15 +40,15 @@ enum CatalogOperation {
 impl LakeCatalog {
     /// Without a token, everybody who reaches the server may read.
     pub fn new(env: OsEnv, store: Arc<dyn Store>, token: Option<String>) -> LakeCatalog {
-        let tables = StoredTables { env, store };
+        let tables = StoredTables::new(env, store);
         LakeCatalog { tables, token, loading: Semaphore::new(LOADS_AT_ONCE) }
     }
 
     /// # Errors
     /// If the store cannot be listed, which at the start is probably a wrong address or key.
-    pub async fn check_store(&self) -> Result<(), StoreError> {
+    pub async fn is_store_empty(&self) -> Result<bool, StoreError> {
         let url = self.tables.store.url();
-        let listed = self.tables.folders().await.map(drop);
+        let listed = self.tables.folders().await.map(|folders| folders.is_empty());
         listed.map_err(|error| StoreError::new(error.fault, format!("cannot list {url}: {error}")))
     }
 
@@ -79,8 +79,9 @@ impl LakeCatalog {
             Ok(_) if call.head.method == Method::HEAD => answer::empty(),
             Ok(response) => response,
             Err(error) => {
-                if error.kind == ErrorKind::ServerError {
-                    tracing::warn!("a request to the catalog has failed: {}", error.message);
+                if matches!(error.kind, ErrorKind::ServerError | ErrorKind::Unavailable) {
+                    self.tables
+                        .warn(format!("a request to the catalog has failed: {}", error.message));
                 }
                 error.into_response()
             }

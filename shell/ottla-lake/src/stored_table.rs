@@ -80,6 +80,7 @@ impl<'a, E: Env> StoredTable<'a, E> {
     pub(crate) async fn correct_paths(&mut self) -> LakeResult {
         self.check_data_files(&self.list_data().await?).await?;
         let TableMetadata { location, position, properties, .. } = self.state.metadata.clone();
+        let snapshots = self.state.metadata.snapshot_count();
         self.commit(TableChange::Append {
             files: Vec::new(),
             schema: self.state.metadata.schema().clone(),
@@ -87,9 +88,10 @@ impl<'a, E: Env> StoredTable<'a, E> {
             properties,
         })
         .await?;
-        tracing::info!(
+        tracing::warn!(
             from = location,
-            "the table in {} has been moved, and has its new paths now",
+            "the table in {} has been moved, and has its new paths now; it has all rows, but a new snapshot replaces the {snapshots} earlier \
+             ones, so time travel and streaming reads begin here",
             self.objects.location()
         );
         self.publish().await

@@ -270,6 +270,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             && (self.reader.pending.count() > 0 || !self.reader.is_in_doubt())
             && (self.reader.position.partitions != metadata.position.partitions
                 || !self.history.has_applied_settings
+                || metadata.has_format_1
                 || self
                     .reader
                     .tombstone_life_ms
@@ -361,7 +362,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         Ok(count)
     }
 
-    /// A table keeps its rows for good. If its first values all name schemas that the registry lacks, that is probably the wrong registry.
+    /// A table keeps its rows for good. If its first values mostly name schemas that the registry lacks, that is probably the wrong registry.
     /// Later, such a value is only one bad record.
     fn check_first_schemas(&self) -> LakeResult {
         match only_unknown_schemas(&self.reader.pending, &self.history.schemas) {

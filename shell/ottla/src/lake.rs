@@ -48,7 +48,7 @@ async fn copy(env: &OsEnv, flags: &LakeFlags, url: &str) -> Result<Exit, (Exit, 
     let topics = NameChoice::new(&flags.topics, &flags.exclude).map_err(usage)?;
     let store = ottla_store::open_shared(env, url, &StoreVariables::of_process()).map_err(usage)?;
     let settings = flags.settings().map_err(usage)?;
-    let _catalog = catalog::serve(env, &flags.catalog, &store).await?;
+    let catalog = catalog::serve(env, &flags.catalog, &store, !flags.topics.is_empty()).await?;
     if flags.topics.is_empty() {
         let page: MirrorPage = Arc::new(|_| String::new());
         let page = Arc::new(OnceLock::from(page));
@@ -97,7 +97,13 @@ async fn copy(env: &OsEnv, flags: &LakeFlags, url: &str) -> Result<Exit, (Exit, 
         output::log(CLEAR_LINE);
     }
     ended.map_err(|error| (exit_of(&error, is_interrupted), error.to_string()))?;
-    Ok(summarize(store.url(), &lake.progress, is_interrupted))
+    let exit = summarize(store.url(), &lake.progress, is_interrupted);
+    // A table that has stopped stays readable, and so do those of other writers.
+    if catalog.is_some() && !is_interrupted {
+        tracing::error!("all tables have stopped, and only the catalog goes on");
+        signals.next().await;
+    }
+    Ok(exit)
 }
 
 fn without_signals(error: std::io::Error) -> (Exit, String) {

@@ -63,13 +63,14 @@ fn each_type_takes_only_what_it_can_hold_exactly() {
 
 #[test]
 fn a_value_that_does_not_fit_keeps_its_text_and_its_other_fields() {
-    let values: [&[u8]; 7] = [
+    let values: [&[u8]; 8] = [
         br#"{"room": "a", "celsius": "warm"}"#,
         b"\xef\xbb\xbf{\"c\\u0065lsius\": 1, \"other\": [{}], \"celsius\": 2}",
         br#"{"room": "a", "celsius": 1"#,
         b"[1]",
         b"\xff",
-        b"{}",
+        br#"{"other": "is all that it has"}"#,
+        b"null",
         br#"{"room": null, "celsius": 3}"#,
     ];
     let expected = [
@@ -78,7 +79,8 @@ fn a_value_that_does_not_fit_keeps_its_text_and_its_other_fields() {
         r#"kafka_value={"room": "a", "celsius": 1 kafka_error=value: this is not JSON: EOF while parsing an object at line 1 column 26"#,
         "kafka_value=[1] kafka_error=value: this JSON is not an object",
         "kafka_value_bytes=[255] kafka_error=value: this is not JSON: it is not text in UTF-8",
-        "",
+        r#"kafka_value={"other": "is all that it has"}"#,
+        "kafka_value=null",
         "celsius=3.0",
     ];
     let mut table = without_text("celsius:double,room:string,humidty:long");
@@ -136,6 +138,38 @@ fn a_json_schema_gives_columns_and_the_text_stays() {
         "kafka_value=[1] value=[1]",
     ];
     assert_eq!(table.commit(&values), expected);
+}
+
+#[test]
+fn a_declaration_replaces_the_type_of_a_property() {
+    let schema = r#"{"properties": {"n": {"type": "integer"}, "seen": {"properties": {"at": {"type": "string", "format": "date-time"}, "by": {"type": "string"}}}}}"#;
+    let json = r#"{"n": 1, "seen": {"at": "1970-01-01T00:00:01", "by": "ann"}}"#;
+    let mut table = TestTable::new();
+    let value = table.value(SchemaFormat::Json, schema, &[], json);
+    assert!(table.commit(&[value])[0].contains("declare --columns seen.at:timestamp_ntz"));
+
+    let mut table = without_text("seen.at:timestamp_ntz");
+    let value = table.value(SchemaFormat::Json, schema, &[], json);
+    let row = table.commit(&[value]).remove(0);
+    assert!(
+        row.starts_with("n=1 seen={at: 1970-01-01 00:00:01") && row.ends_with(r#"by: "ann"}"#),
+        "{row}"
+    );
+}
+
+#[test]
+fn a_table_with_rows_of_format_1_gets_only_declared_columns() {
+    let mut table = TestTable::new();
+    table.commit(&[r#"{"city": "Oslo"}"#]);
+    table.return_to_format_1();
+    table.commit(&[""; 0]);
+    assert_eq!(table.state.metadata.snapshot_count(), 2, "its manifest list is written again");
+
+    let schema = r#"{"properties": {"city": {"type": "string"}}}"#;
+    let values = [table.value(SchemaFormat::Json, schema, &[], r#"{"city":"Lima"}"#)];
+    assert_eq!(table.commit(&values), [r#"kafka_value={"city":"Lima"}"#]);
+    table.state.metadata.properties.settings.columns = "city:string".parse().unwrap();
+    assert_eq!(table.commit(&values), [r#"kafka_value={"city":"Lima"} city=Lima"#]);
 }
 
 /// Parquet's writer fails if the levels of a row are wrong, and its reader assembles them again.

@@ -79,6 +79,8 @@ fn old_snapshots_keep_their_files_but_not_their_versions() {
     });
 }
 
+const FRAMED: Option<&[u8]> = Some(b"\0\0\0\0\x07payload");
+
 struct EmptyRegistry;
 
 impl SchemaSource for EmptyRegistry {
@@ -89,7 +91,6 @@ impl SchemaSource for EmptyRegistry {
 
 #[test]
 fn unknown_schemas_stop_only_a_table_without_rows() {
-    const FRAMED: Option<&[u8]> = Some(b"\0\0\0\0\x07payload");
     run(1, 1, async |world, store| {
         let copy = async || {
             let options = LakeOptions { schemas: Some(Box::new(EmptyRegistry)), ..options(true) };
@@ -105,5 +106,17 @@ fn unknown_schemas_stop_only_a_table_without_rows() {
         world.send(0, 1, FRAMED).await;
         let later = copy().await;
         assert_eq!((later.failure, later.error_rows, later.rows), (None, 1, Some(2)));
+    });
+}
+
+#[test]
+fn a_stray_value_that_seems_to_name_a_schema_does_not_stop_a_new_table() {
+    run(1, 1, async |world, store| {
+        for (key, value) in [Some(&b"{}"[..]), FRAMED, Some(b"{}")].into_iter().enumerate() {
+            world.send(0, key, value).await;
+        }
+        let options = LakeOptions { schemas: Some(Box::new(EmptyRegistry)), ..options(true) };
+        let first = outcome(&world.lake(&store, options)).await;
+        assert_eq!((first.failure, first.error_rows, first.rows), (None, 1, Some(3)));
     });
 }

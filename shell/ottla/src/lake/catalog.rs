@@ -33,6 +33,7 @@ pub(super) async fn serve(
     env: &OsEnv,
     flags: &CatalogFlags,
     store: &Arc<dyn Store>,
+    has_writer: bool,
 ) -> Result<Option<HttpServer>, (Exit, String)> {
     let Some(address) = &flags.catalog else { return Ok(None) };
     let usage = |reason| (Exit::Usage, reason);
@@ -55,7 +56,10 @@ pub(super) async fn serve(
     }
     let config = http_config(address, flags).map_err(usage)?;
     let catalog = LakeCatalog::new(env.clone(), Arc::clone(store), token);
-    catalog.check_store().await.map_err(|error| (super::exit_of_store(&error), error.text))?;
+    let is_empty = catalog.is_store_empty().await;
+    if is_empty.map_err(|error| (super::exit_of_store(&error), error.text))? && !has_writer {
+        tracing::warn!("{} has no table yet; check --to", store.url());
+    }
     let table = RouteTable {
         routes: catalog.into_routes(),
         title: Some("the Iceberg catalog"),

@@ -76,9 +76,13 @@ impl LakeFlags {
     pub(super) fn settings(&self) -> Result<SettingChanges, String> {
         // Merges add snapshots too.
         let commits_max = KEPT_SNAPSHOTS_MAX as u32 * 4 / 5;
-        if !self.exit && self.keep_snapshots.is_some_and(|age| age / commits_max > self.every) {
+        if let Some(age) = self.keep_snapshots
+            && !self.exit
+            && age / commits_max > self.every
+        {
             return Err(format!(
-                "--keep-snapshots may be at most {commits_max} times --every, because each commit lists all snapshots"
+                "--keep-snapshots may be at most {commits_max} times --every, because each commit lists all snapshots; add --every {}s, or more",
+                (age / commits_max).as_secs() + 1
             ));
         }
         let of_file = self.json_schema.as_ref().map(|path| {

@@ -2,6 +2,7 @@
 
 use ottla_env::os::OsEnv;
 use ottla_iceberg::proposal::ColumnProposal;
+use ottla_metadata::topic_name;
 use ottla_tools::commands::endpoint;
 use ottla_tools::exit::Exit;
 use ottla_tools::output::{self, escape_control};
@@ -10,8 +11,14 @@ use super::flags::LakeFlags;
 
 /// Standard output gets only the value for `--columns`, so that a script can pass it on.
 pub(super) async fn print(env: &OsEnv, flags: &LakeFlags) -> Result<Exit, (Exit, String)> {
-    let [topic] = &flags.topics[..] else {
-        return Err((Exit::Usage, "--propose-columns takes the name of one topic".to_owned()));
+    let topic = match &flags.topics[..] {
+        [topic] if topic_name::validate(topic).is_ok() => topic,
+        _ => {
+            return Err((
+                Exit::Usage,
+                "--propose-columns takes the name of one topic, and no pattern".to_owned(),
+            ));
+        }
     };
     let client = endpoint::connect(env, &flags.cluster).await?;
     let sample = ottla_lake::sample_values(&client, &topic.clone().into()).await;
