@@ -229,7 +229,7 @@ def main():
         if spark:
             check_spark(spark)
         check_bucket(folder, node, len(rows))
-        ottla(f"topic delete {TOPIC} --yes -b {node.address}")
+        ottla(f"topic delete {TOPIC} -b {node.address}")
         assert writer.line("only the catalog goes on")
         assert len(engines["DuckDB"]()) == len(rows)
         writer.stop()
