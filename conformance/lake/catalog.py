@@ -209,7 +209,7 @@ def main():
         ottla(f"lake {TOPIC} --to {lake} --columns device:string,celsius:double --exit -b {node.address}")
         (folder / "token").write_text(f"{TOKEN}\n")
         # The table has kept its columns.
-        words = f"{TOPIC} --to {lake} --every 1s --catalog {address} --catalog-token-file {folder}/token -b {node.address}"
+        words = f"fleet.* --to {lake} --every 1s --catalog {address} --catalog-token-file {folder}/token -b {node.address}"
         writer, uri = ending.enter_context(LakeProcess(folder / "writer", words).launch()), f"http://{address}"
         until("the catalog answers", lambda: status(f"{uri}/v1/config") == 200)
         spark = flags.spark and ending.enter_context(open_spark(uri, flags.spark, folder))
@@ -230,7 +230,9 @@ def main():
             check_spark(spark)
         check_bucket(folder, node, len(rows))
         ottla(f"topic delete {TOPIC} -b {node.address}")
-        assert writer.line("only the catalog goes on")
+        assert writer.line("has stopped")
+        ottla(f"produce fleet.later -b {node.address}", "a\n")
+        until("a new topic gets its table", lambda: status(f"{uri}/v1/namespaces/kafka/tables/fleet.later") == 200)
         assert len(engines["DuckDB"]()) == len(rows)
         writer.stop()
         assert writer.process.returncode == 1

@@ -35,6 +35,28 @@ impl DeclaredColumns {
     pub(crate) fn add_to(&self, fields: &mut Vec<ValueField>) {
         replace_fields(fields, &self.0);
     }
+
+    /// Takes the fields of a JSON Schema, unless the result would pass the limits of a declaration.
+    pub(crate) fn extend(&mut self, fields: &[ValueField]) {
+        let mut all = self.clone();
+        replace_fields(&mut all.0, fields);
+        if let Ok(valid) = all.to_string().parse() {
+            *self = valid;
+        }
+    }
+
+    /// The paths of the columns that are not nested.
+    pub(crate) fn paths(&self) -> Vec<String> {
+        self.entries().into_iter().map(|(path, _)| path).collect()
+    }
+
+    fn entries(&self) -> Vec<(String, String)> {
+        let mut entries = Vec::new();
+        for field in &self.0 {
+            add_entries(member_path("", &field.name), &field.of, &mut entries);
+        }
+        entries
+    }
 }
 
 fn replace_fields(fields: &mut Vec<ValueField>, declared: &[ValueField]) {
@@ -166,22 +188,20 @@ fn merge(known: &mut FieldType, new: FieldType) -> bool {
 
 impl fmt::Display for DeclaredColumns {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut entries = Vec::new();
-        for field in &self.0 {
-            add_entries(member_path("", &field.name), &field.of, &mut entries);
-        }
+        let entries =
+            Vec::from_iter(self.entries().iter().map(|(path, of)| format!("{path}:{of}")));
         if entries.is_empty() { f.write_str(NONE) } else { f.write_str(&entries.join(",")) }
     }
 }
 
-fn add_entries(path: String, of: &FieldType, entries: &mut Vec<String>) {
+fn add_entries(path: String, of: &FieldType, entries: &mut Vec<(String, String)>) {
     match of {
         FieldType::Struct(fields) => fields
             .iter()
             .for_each(|field| add_entries(member_path(&path, &field.name), &field.of, entries)),
         FieldType::List(element) => add_entries(path + "[]", element, entries),
         FieldType::Map(value) => add_entries(path + "{}", value, entries),
-        scalar => entries.push(format!("{path}:{}", type_name(scalar))),
+        scalar => entries.push((path, type_name(scalar))),
     }
 }
 

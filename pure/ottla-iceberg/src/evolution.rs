@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_schema::FieldIdentity;
 use serde::{Deserialize, Serialize};
 
+use crate::declared::DeclaredColumns;
 use crate::fields::{FieldType, ValueField};
 use crate::schema::{COLUMNS_MAX, Column, ColumnType, Primitive, TableSchema, too_many_columns};
 
@@ -22,6 +23,10 @@ pub(crate) struct FieldColumns {
     records: BTreeMap<String, BTreeMap<String, Vec<i32>>>,
     /// The columns up to this id are from format 1, which knew only names. A field that has one of them keeps it.
     last_named_id: i32,
+    /// The properties of the JSON Schemas that values have had. Plain JSON fills their columns too, because producers adopt a schema one
+    /// by one, and a query would otherwise miss the rows of the others.
+    #[serde(default)]
+    pub(crate) of_json_schemas: DeclaredColumns,
 }
 
 /// The columns of a table while a commit adds to them.
@@ -34,7 +39,7 @@ pub(crate) struct SchemaEvolution {
 
 impl FieldColumns {
     pub(crate) fn of_format_1(schema: &TableSchema) -> FieldColumns {
-        FieldColumns { records: BTreeMap::new(), last_named_id: schema.last_column_id() }
+        FieldColumns { last_named_id: schema.last_column_id(), ..FieldColumns::default() }
     }
 
     fn find(&self, record_name: &str, key: &str) -> &[i32] {

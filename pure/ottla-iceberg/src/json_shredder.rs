@@ -46,12 +46,12 @@ impl ShreddingPlan {
         } else {
             vec![whole_json(text)?]
         };
-        let mut shredder = JsonShredder { leaves, nulls: 0, misfit: None };
+        let mut shredder = JsonShredder { leaves, nulls: 0, misfit: None, has_value: false };
         shredder.add_members(&self.root, plan, &members, 0)?;
         Ok(match shredder.misfit {
             Some(reason) => JsonFit::Misfit(reason),
-            None if members.iter().all(|json| *json == NULL) => JsonFit::Empty,
-            None => JsonFit::Fits,
+            None if shredder.has_value => JsonFit::Fits,
+            None => JsonFit::Empty,
         })
     }
 }
@@ -66,6 +66,8 @@ struct JsonShredder<'a> {
     leaves: &'a mut [LeafBuffer],
     nulls: usize,
     misfit: Option<String>,
+    /// Whether a column that is not nested has got a value.
+    has_value: bool,
 }
 
 impl JsonShredder<'_> {
@@ -86,6 +88,10 @@ impl JsonShredder<'_> {
     fn add(&mut self, node: &PlanNode, json: &str, repetition: i16) -> Result<(), String> {
         if json != NULL {
             if self.try_add(node, json, repetition)? {
+                self.has_value |= !matches!(
+                    node.kind,
+                    NodeKind::Struct(_) | NodeKind::List(_) | NodeKind::Map(_)
+                );
                 return Ok(());
             }
             self.misfit.get_or_insert_with(|| misfit(node, json));

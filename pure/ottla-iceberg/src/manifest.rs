@@ -161,12 +161,12 @@ impl ManifestFile {
     }
 }
 
-/// `None` if the manifest list is damaged.
+/// The manifests in the order in which they were written. `None` if the manifest list is damaged.
 pub fn decode_list(bytes: &[u8]) -> Option<Vec<ManifestFile>> {
     // Format 1 has left the summaries out.
     let has_summaries =
         str::from_utf8(container::schema_of(bytes)?).ok()?.contains("\"partitions\"");
-    container::decode(bytes, |rest| {
+    let mut manifests = container::decode(bytes, |rest| {
         let name = take_name(rest)?;
         let [bytes, _, _, sequence_number, min_sequence_number, snapshot_id] = take_longs(rest)?;
         let files = take_longs(rest)?;
@@ -183,7 +183,12 @@ pub fn decode_list(bytes: &[u8]) -> Option<Vec<ManifestFile>> {
             files,
             rows,
         })
-    })
+    })?;
+    // From format 2 on, the newest comes first.
+    if has_summaries && !manifests.is_empty() {
+        manifests.rotate_left(1);
+    }
+    Some(manifests)
 }
 
 /// The live files of a manifest. `None` if it is damaged.

@@ -38,7 +38,10 @@ enum SeenType {
 
 impl ValueSample {
     pub fn add(&mut self, value: &[u8]) {
-        let text = value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value);
+        let text = match value {
+            // The id of a schema, or a byte order mark.
+            [0, _, _, _, _, text @ ..] | [0xef, 0xbb, 0xbf, text @ ..] | text => text,
+        };
         let Ok(Value::Object(members)) = serde_json::from_slice(text) else {
             self.others += 1;
             return;

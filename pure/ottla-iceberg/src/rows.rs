@@ -92,7 +92,8 @@ impl<'a> RowEncoder<'a> {
         let Some(Ok(plan)) = &self.plans.declared else { return Vec::new() };
         let empty =
             plan.root.scalars().into_iter().filter(|node| !self.is_filled[node.leaves.start]);
-        empty.map(|node| node.path.clone()).collect()
+        let declared = self.properties.settings.columns.paths();
+        empty.map(|node| node.path.clone()).filter(|path| declared.contains(path)).collect()
     }
 
     pub fn is_done(&self) -> bool {

@@ -126,8 +126,10 @@ impl TableState {
                 .push(write(self.recent_files.drain(..SEALED_FILES).as_slice(), &[]));
         }
         let mut manifests = self.sealed_manifests.clone();
+        // Spark's streaming read numbers all files in the snapshot's own manifests, and takes only as many as the snapshot has added. So
+        // the manifest with the added files must come first. After one that was just sealed, Spark would skip them without an error.
         if !self.recent_files.is_empty() {
-            manifests.push(write(&self.recent_files, &deleted));
+            manifests.insert(0, write(&self.recent_files, &deleted));
         }
         let list = names::manifest_list(version, random);
         let snapshot = Snapshot {
@@ -190,6 +192,16 @@ mod tests {
                 },
             };
             let commit = state.prepare(change, "/t", 0, version as u64 * 2);
+            let [.., (recent, _), (_, list)] = &commit.objects[..] else { panic!() };
+            let place =
+                |name: &str| list.windows(name.len()).position(|bytes| bytes == name.as_bytes());
+            assert!(
+                commit
+                    .next
+                    .sealed_manifests
+                    .iter()
+                    .all(|sealed| place(recent) < place(&sealed.name))
+            );
             stored.extend(commit.objects);
             state = commit.next;
             let metadata = TableMetadata::decode(version, &state.metadata.encode()).unwrap();

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::data_file::SMALL_FILE_BYTES;
 use crate::manifest::DataFile;
-use crate::metadata::TableMetadata;
+use crate::metadata::{Snapshot, TableMetadata};
 use crate::names;
 
 /// A version and its files stay for this long after the next one has replaced it, so a query may take as long. By default, its snapshot
@@ -60,7 +60,7 @@ impl TableMetadata {
             None => (RETENTION_MS, SNAPSHOTS_MAX),
         };
         let replaced = self
-            .snapshots
+            .snapshots_up_to_last_change()
             .iter()
             .skip(1)
             .take_while(|next| now_ms.saturating_sub(next.timestamp_ms) > age_ms)
@@ -69,6 +69,12 @@ impl TableMetadata {
         self.schemas.retain(|schema| {
             self.snapshots.iter().any(|snapshot| snapshot.schema_id == schema.schema_id)
         });
+    }
+
+    /// A snapshot without a new file replaces no other. A stream that has read all rows names the one before it, and fails if that is gone.
+    fn snapshots_up_to_last_change(&self) -> &[Snapshot] {
+        let last = self.snapshots.iter().rposition(|one| one.summary.added_data_files != "0");
+        &self.snapshots[..last.map_or(0, |last| last + 1)]
     }
 
     /// Whether snapshots expire before the age that the user has chosen.
@@ -80,7 +86,7 @@ impl TableMetadata {
     pub fn has_only_expired_history(&self, now_ms: i64) -> bool {
         const CLOCK_MARGIN_MS: i64 = 60_000;
         let age_ms = self.properties.settings.snapshot_age_ms.unwrap_or(0).max(RETENTION_MS);
-        matches!(&self.snapshots[..], [_, .., current] if now_ms.saturating_sub(current.timestamp_ms) - CLOCK_MARGIN_MS > age_ms)
+        matches!(self.snapshots_up_to_last_change(), [_, .., current] if now_ms.saturating_sub(current.timestamp_ms) - CLOCK_MARGIN_MS > age_ms)
     }
 
     /// The oldest version that a reader may still use. `written_ms` has the time of each version, by the store's clock.

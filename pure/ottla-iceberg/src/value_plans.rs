@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_schema::framing::{RecordPart, SchemaIdentifier, take_zigzag};
+use ottla_schema::framing::{FramedPayload, RecordPart, SchemaIdentifier, take_zigzag};
 use ottla_schema::{ParsedSchema, SchemaFormat, TypeTree, ValueType};
 
 use crate::evolution::SchemaEvolution;
@@ -18,7 +18,7 @@ pub type KnownSchemas = BTreeMap<(RecordPart, SchemaIdentifier), Result<ParsedSc
 pub(crate) struct ValuePlans {
     /// By the value's schema, and Protobuf's message path.
     pub(crate) by_schema: BTreeMap<(SchemaIdentifier, Vec<i32>), SchemaPlan>,
-    /// For JSON values whose schema gives no columns, or that have none.
+    /// For JSON values whose schema gives no columns, or that have none. It has the declared columns, and those of the table's JSON Schemas.
     pub(crate) declared: Option<PlanOrReason>,
     /// The leaf of `kafka_value_type`, if one of the values needs it.
     pub(crate) type_leaf: Option<usize>,
@@ -55,6 +55,7 @@ impl ValuePlans {
         let mut type_column = None;
         let mut placed = Vec::new();
         let mut has_json_columns = false;
+        let mut has_json_schema = false;
         for (key, parsed) in value_schemas(records, known) {
             let Some(tree) = parsed.type_tree(&key.1).or_else(|| parsed.named_json_types()) else {
                 continue;
@@ -68,22 +69,32 @@ impl ValuePlans {
                 _ if is_json && properties.has_rows_of_format_1() => None,
                 Ok(fields) if is_json && fields.is_only_json() => None,
                 Ok(mut value) if is_json && value.is_record => {
+                    let own = value.fields.clone();
                     properties.settings.columns.add_to(&mut value.fields);
-                    Some(place(value, evolution))
+                    Some(
+                        place(value, evolution)
+                            .inspect(|_| evolution.field_columns.of_json_schemas.extend(&own)),
+                    )
                 }
                 fields => Some(fields.and_then(|fields| place(fields, evolution))),
             };
+            has_json_schema |= is_json;
             has_json_columns |= is_json && fields.is_some();
             placed.push((key, fields, type_names));
         }
-        let declared = &properties.settings.columns.0;
-        let declared = (!declared.is_empty())
-            .then(|| place(ValueFields { fields: declared.clone(), is_record: true }, evolution));
+        let mut fields = evolution.field_columns.of_json_schemas.0.clone();
+        properties.settings.columns.add_to(&mut fields);
+        // A declaration holds for all topics of a pattern, and must not take the names of the fields in a topic of Avro.
+        let has_json = || {
+            has_json_schema || had_only_text && table_rows > 0 || has_plain_value(records, known)
+        };
+        let declared = (!fields.is_empty() && has_json())
+            .then(|| place(ValueFields { fields, is_record: true }, evolution));
         let is_new = |value: &ValueFields| has_new_column(value, &evolution.schema, last_id);
         if table_rows > 0
             && (has_json_columns && had_only_text || declared.iter().flatten().any(is_new))
         {
-            evolution.notes.push(format!("the new columns are null in the {table_rows} earlier rows, even if their JSON has these fields, and hide a query's alias of the same name; a new table with another --to fills them from all that the topic still has"));
+            evolution.notes.push(format!("the new columns are null in the {table_rows} earlier rows, even if their JSON has these fields, and hide an alias of the same name in a query; a new table, with another --to and with --columns, fills them from all that the topic still has"));
         }
         let schema = &evolution.schema;
         let plan = |fields: Result<ValueFields, String>| {
@@ -100,6 +111,15 @@ impl ValuePlans {
 
 fn place(mut value: ValueFields, evolution: &mut SchemaEvolution) -> Result<ValueFields, String> {
     evolution.place(&mut value.fields).map(|()| value)
+}
+
+fn has_plain_value(records: &PendingRecords, known: &KnownSchemas) -> bool {
+    let is_known =
+        |framed: FramedPayload<'_>| known.contains_key(&(RecordPart::Value, framed.identifier));
+    let mut all = (0..records.count()).map(|index| records.get(index));
+    all.any(|record| {
+        record.value.is_some() && !record.framed(RecordPart::Value).is_some_and(is_known)
+    })
 }
 
 /// Whether one of the placed fields has a column, or a nested one, with an id above `last_id`.
@@ -155,7 +175,7 @@ pub fn only_unknown_schemas<'a>(
     let all = (0..records.count()).map(|index| records.get(index));
     let with_value = all.filter(|record| record.value.is_some());
     let named = with_value.clone().filter(|record| record.framed(RecordPart::Value).is_some());
-    (2 * named.count() >= with_value.count()).then_some(first)
+    (2 * named.count() > with_value.count()).then_some(first)
 }
 
 /// The schemas of the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.

@@ -47,6 +47,8 @@ pub struct LakeOptions {
     pub until_caught_up: bool,
     /// Such a run gives up after this time without progress.
     pub stall_max: Duration,
+    /// Goes on when all tables have stopped, and waits for new topics.
+    pub outlasts_tables: bool,
 }
 
 /// A schema registry.

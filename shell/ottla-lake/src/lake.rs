@@ -36,12 +36,16 @@ impl<E: Env> Lake<E> {
         );
         let mut surveying = Box::pin(self.survey());
         let mut ending = Box::pin(self.until_given_up());
-        while !writers.is_empty() || started.is_empty() && !self.is_stopping() {
+        loop {
+            let waits_for_topics = started.is_empty() || self.options.outlasts_tables;
+            if writers.is_empty() && (!waits_for_topics || self.is_stopping()) {
+                break;
+            }
             tokio::select! {
                 biased;
                 Some(()) = writers.next() => {}
                 () = &mut ending => break,
-                () = self.until_stopping(), if started.is_empty() => {}
+                () = self.until_stopping(), if writers.is_empty() => {}
                 topics = &mut surveying => {
                     surveying.set(self.survey());
                     if !self.options.until_caught_up {

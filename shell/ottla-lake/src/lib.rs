@@ -11,9 +11,9 @@ mod stored_table;
 mod upkeep;
 mod cursor;
 mod reader;
+mod sample;
 mod writer;
 mod lake;
-mod sample;
 
 pub use context::{Lake, LakeOptions, SchemaAnswer, SchemaSource};
 pub use error::LakeError;

@@ -14,12 +14,14 @@ use ottla_iceberg::upkeep::file_rows_max;
 use ottla_iceberg::value_plans::{KnownSchemas, only_unknown_schemas};
 use ottla_protocol::Str;
 use ottla_schema::ParsedSchema;
+use ottla_schema::framing::RecordPart;
 
 use crate::context::{Lake, backoff};
 use crate::error::{LakeError, LakeResult};
 use crate::memory::MemoryGuard;
 use crate::objects::TableObjects;
 use crate::reader::TopicReader;
+use crate::sample::newest_identifiers;
 use crate::stored_table::StoredTable;
 
 /// Returns when the table has caught up for `--exit`, or when the command stops.
@@ -75,6 +77,7 @@ struct WriterHistory {
     /// These warnings come only once.
     has_checked_columns: bool,
     has_reported_lateness: bool,
+    has_reported_other_settings: bool,
     has_reported_snapshot_limit: bool,
     /// Until then, rows do not wait for the interval.
     has_caught_up: bool,
@@ -293,7 +296,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         self.history.has_caught_up |= self.reader.pending.count() > 0 && !self.reader.has_more();
         self.find_schemas().await?;
         self.table.check_current().await?;
-        self.check_first_schemas()?;
+        Box::pin(self.check_first_schemas()).await?;
         let mut pending = std::mem::take(&mut self.reader.pending);
         let rows = pending.count();
         let position = self.reader.position.clone();
@@ -362,16 +365,28 @@ impl<'a, E: Env> TableWriter<'a, E> {
         Ok(count)
     }
 
-    /// A table keeps its rows for good. If its first values mostly name schemas that the registry lacks, that is probably the wrong registry.
-    /// Later, such a value is only one bad record.
-    fn check_first_schemas(&self) -> LakeResult {
-        match only_unknown_schemas(&self.reader.pending, &self.history.schemas) {
-            Some(reason) if self.table.state.rows() == 0 => Err(LakeError::Refused(format!(
-                "its values seem to name schemas, but the registry has none of them, so no row is written ({reason}). Name their \
-                 registry with --registry, or keep them as bytes with --raw"
-            ))),
-            _ => Ok(()),
+    /// A table keeps its rows for good. If its first values mostly name schemas that the registry lacks, that is probably the wrong
+    /// registry. Later, such a value is only one bad record. The newest values count too, because old schemas may have been deleted.
+    async fn check_first_schemas(&self) -> LakeResult {
+        let TableObjects { lake, topic } = self.table.objects;
+        let Some(source) = &lake.options.schemas else { return Ok(()) };
+        if self.table.state.rows() > 0 {
+            return Ok(());
         }
+        let Some(reason) = only_unknown_schemas(&self.reader.pending, &self.history.schemas) else {
+            return Ok(());
+        };
+        let newest = newest_identifiers(&lake.client, topic);
+        for identifier in lake.waiting_for("the cluster", topic, newest).await? {
+            let found = source.find(topic, RecordPart::Value, identifier);
+            if lake.waiting_for("the registry", topic, found).await?.is_ok() {
+                return Ok(());
+            }
+        }
+        Err(LakeError::Refused(format!(
+            "its values seem to name schemas, but the registry has none of them, so no row is written ({reason}). Name their \
+             registry with --registry, or keep them as bytes with --raw"
+        )))
     }
 
     fn forget_schemas(&mut self) {

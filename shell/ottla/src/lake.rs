@@ -65,6 +65,8 @@ async fn copy(env: &OsEnv, flags: &LakeFlags, url: &str) -> Result<Exit, (Exit, 
         commit_interval: flags.every,
         until_caught_up: flags.exit,
         stall_max: flags.give_up_after,
+        // A table that has stopped stays readable, and so do those of other writers.
+        outlasts_tables: catalog.is_some(),
     };
     if !flags.raw {
         let lookup =
@@ -97,13 +99,7 @@ async fn copy(env: &OsEnv, flags: &LakeFlags, url: &str) -> Result<Exit, (Exit, 
         output::log(CLEAR_LINE);
     }
     ended.map_err(|error| (exit_of(&error, is_interrupted), error.to_string()))?;
-    let exit = summarize(store.url(), &lake.progress, is_interrupted);
-    // A table that has stopped stays readable, and so do those of other writers.
-    if catalog.is_some() && !is_interrupted {
-        tracing::error!("all tables have stopped, and only the catalog goes on");
-        signals.next().await;
-    }
-    Ok(exit)
+    Ok(summarize(store.url(), &lake.progress, is_interrupted))
 }
 
 fn without_signals(error: std::io::Error) -> (Exit, String) {

@@ -99,7 +99,7 @@ fn nested_values_keep_their_shape() {
     ];
     let expected = [
         r#"items=[{sku: null, sizes: [1, null, 2]}, null, {sku: "b", sizes: []}] labels={"a" -> null, "b" -> 2}"#,
-        "items=[] labels={} place={city: null}",
+        r#"kafka_value={"items": [], "labels": {}, "place": {}} items=[] labels={} place={city: null}"#,
         r#"place={city: "Oslo"}"#,
     ];
     assert_eq!(table.commit(&values), expected);
@@ -123,7 +123,7 @@ fn a_json_schema_gives_columns_and_the_text_stays() {
     let values = [
         table.value(SchemaFormat::Json, reading, &[], r#" {"celsius":9.9} "#),
         table.value(SchemaFormat::Json, reading, &[], "["),
-        table.value(SchemaFormat::Json, "{}", &[], "[1.10]"),
+        table.value(SchemaFormat::Json, "{}", &[], r#"{"celsius":1.10}"#),
         table.value(
             SchemaFormat::Json,
             r#"{"type": "array", "items": {"type": "integer"}}"#,
@@ -134,7 +134,7 @@ fn a_json_schema_gives_columns_and_the_text_stays() {
     let expected = [
         r#"kafka_value={"celsius":9.9} kafka_value_type=Reading celsius=9.9"#,
         "kafka_value_bytes=[0, 0, 0, 0, 2, 91] kafka_error=value: this is not JSON: EOF while parsing a list at line 1 column 1",
-        "kafka_value=[1.10]",
+        r#"kafka_value={"celsius":1.10} celsius=1.1"#,
         "kafka_value=[1] value=[1]",
     ];
     assert_eq!(table.commit(&values), expected);
@@ -164,12 +164,41 @@ fn a_table_with_rows_of_format_1_gets_only_declared_columns() {
     table.return_to_format_1();
     table.commit(&[""; 0]);
     assert_eq!(table.state.metadata.snapshot_count(), 2, "its manifest list is written again");
+    assert!(
+        !table.state.metadata.has_only_expired_history(i64::MAX),
+        "a stream may name the old one"
+    );
 
     let schema = r#"{"properties": {"city": {"type": "string"}}}"#;
     let values = [table.value(SchemaFormat::Json, schema, &[], r#"{"city":"Lima"}"#)];
     assert_eq!(table.commit(&values), [r#"kafka_value={"city":"Lima"}"#]);
     table.state.metadata.properties.settings.columns = "city:string".parse().unwrap();
     assert_eq!(table.commit(&values), [r#"kafka_value={"city":"Lima"} city=Lima"#]);
+}
+
+#[test]
+fn plain_json_fills_the_columns_of_the_json_schemas() {
+    let mut table = TestTable::new();
+    let schema = r#"{"properties": {"c": {"type": "number"}}}"#;
+    let values =
+        [br#"{"c":10}"#.to_vec(), table.value(SchemaFormat::Json, schema, &[], r#"{"c":1}"#)];
+    assert_eq!(
+        table.commit(&values),
+        [r#"kafka_value={"c":10} c=10.0"#, r#"kafka_value={"c":1} c=1.0"#]
+    );
+    assert_eq!(table.commit(&[r#"{"c":20}"#]), [r#"kafka_value={"c":20} c=20.0"#]);
+    assert!(table.notes.is_empty());
+}
+
+#[test]
+fn a_declaration_takes_no_name_in_a_table_without_json() {
+    let mut table = TestTable::with_columns("amount:double");
+    table.commit(&[""; 0]);
+    let schema =
+        r#"{"type": "record", "name": "Order", "fields": [{"name": "amount", "type": "long"}]}"#;
+    let value = table.value(SchemaFormat::Avro, schema, &[], r#"{"amount": 5}"#);
+    assert_eq!(table.commit(&[value]), ["kafka_value_type=Order amount=5"]);
+    assert!(table.notes.is_empty());
 }
 
 /// Parquet's writer fails if the levels of a row are wrong, and its reader assembles them again.

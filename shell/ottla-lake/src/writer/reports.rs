@@ -99,6 +99,16 @@ impl<E: Env> TableWriter<'_, E> {
                 "the copy of {topic} has paused for a little longer than delete.retention.ms; raise that setting, so that it cannot miss a tombstone"
             );
         }
+        let settings = &metadata.properties.settings;
+        if self.history.has_applied_settings
+            && self.lake.options.settings.applied_to(settings) != *settings
+            && !replace(&mut self.history.has_reported_other_settings, true)
+        {
+            tracing::warn!(
+                "another writer has changed the settings of the table of {topic}, so this run's --columns, --json-text or \
+                 --keep-snapshots no longer holds; give all writers the same flags"
+            );
+        }
         if metadata.has_too_many_snapshots()
             && !replace(&mut self.history.has_reported_snapshot_limit, true)
         {

@@ -6,6 +6,7 @@ use ottla_env::Env;
 use ottla_iceberg::properties::SettingChanges;
 use ottla_lake::{LakeOptions, SchemaAnswer, SchemaSource};
 use ottla_schema::framing::{RecordPart, SchemaIdentifier};
+use ottla_schema::{ParsedSchema, SchemaFormat};
 
 use crate::world::{TableView, options, outcome, progress, run};
 
@@ -118,5 +119,36 @@ fn a_stray_value_that_seems_to_name_a_schema_does_not_stop_a_new_table() {
         let options = LakeOptions { schemas: Some(Box::new(EmptyRegistry)), ..options(true) };
         let first = outcome(&world.lake(&store, options)).await;
         assert_eq!((first.failure, first.error_rows, first.rows), (None, 1, Some(3)));
+    });
+}
+
+/// It has only the schema with the id 8.
+struct PrunedRegistry;
+
+impl SchemaSource for PrunedRegistry {
+    fn find<'a>(&'a self, _: &'a str, _: RecordPart, named: SchemaIdentifier) -> SchemaAnswer<'a> {
+        Box::pin(async move {
+            Ok(match named {
+                SchemaIdentifier::Id(8) => {
+                    Ok(ParsedSchema::parse(SchemaFormat::Avro, "\"long\"", &[]).unwrap())
+                }
+                _ => Err("no such schema".to_owned()),
+            })
+        })
+    }
+}
+
+#[test]
+fn a_deleted_schema_of_the_oldest_values_does_not_stop_a_new_table() {
+    run(1, 1, async |world, store| {
+        // These fill the memory of the first commit.
+        let old: &[u8] = [FRAMED.unwrap(), &vec![b'x'; 900_000]].concat().leak();
+        for key in 0..90 {
+            world.send(0, key, Some(old)).await;
+        }
+        world.send(0, 90, Some(b"\0\0\0\0\x08\x02")).await;
+        let options = LakeOptions { schemas: Some(Box::new(PrunedRegistry)), ..options(true) };
+        let first = outcome(&world.lake(&store, options)).await;
+        assert_eq!((first.failure, first.error_rows, first.rows), (None, 90, Some(91)));
     });
 }

@@ -73,6 +73,7 @@ pub(crate) fn options(until_caught_up: bool) -> LakeOptions {
         commit_interval: Duration::from_millis(500),
         until_caught_up,
         stall_max: Duration::from_secs(300),
+        outlasts_tables: false,
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn print(env: &OsEnv, flags: &LakeFlags) -> Result<Exit, (Exit,
         return Err((
             Exit::Failed,
             format!(
-                "none of the {count} newest values of {topic} is a JSON object with a field; values with a schema get their columns without a flag"
+                "none of the {count} newest values of {topic} is a JSON object with a field; values of Avro and Protobuf get their columns without a flag"
             ),
         ));
     }
