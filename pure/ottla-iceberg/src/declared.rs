@@ -36,10 +36,11 @@ impl DeclaredColumns {
         replace_fields(fields, &self.0);
     }
 
-    /// Takes the fields of a JSON Schema, unless the result would pass the limits of a declaration.
+    /// Takes the new fields of a JSON Schema, unless the result would pass the limits of a declaration. A known field keeps its type, so
+    /// that equal values fill the same column whichever version came last.
     pub(crate) fn extend(&mut self, fields: &[ValueField]) {
-        let mut all = self.clone();
-        replace_fields(&mut all.0, fields);
+        let mut all = DeclaredColumns(fields.to_vec());
+        self.add_to(&mut all.0);
         if let Ok(valid) = all.to_string().parse() {
             *self = valid;
         }

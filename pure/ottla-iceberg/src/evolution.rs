@@ -30,6 +30,7 @@ pub(crate) struct FieldColumns {
 }
 
 /// The columns of a table while a commit adds to them.
+#[derive(Clone)]
 pub(crate) struct SchemaEvolution {
     pub(crate) schema: TableSchema,
     pub(crate) field_columns: FieldColumns,

@@ -15,6 +15,8 @@ pub struct ValueSample {
     /// The values that are JSON objects, and all others but tombstones.
     pub objects: u64,
     pub others: u64,
+    /// Whether one of the objects names a schema.
+    pub has_schema: bool,
 }
 
 pub struct ColumnProposal {
@@ -47,6 +49,7 @@ impl ValueSample {
             return;
         };
         self.objects += 1;
+        self.has_schema |= value[0] == 0;
         for (name, value) in members {
             if self.members.len() <= DECLARED_MAX || self.members.contains_key(&name) {
                 self.members.entry(name).or_default().add(value, 1);

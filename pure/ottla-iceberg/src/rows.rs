@@ -56,19 +56,22 @@ struct ValueCells<'a> {
 }
 
 impl<'a> RowEncoder<'a> {
+    /// `is_named` says that the user has named the topic, and not matched it by a pattern.
     pub fn new(
         records: &'a mut PendingRecords,
         known: &'a KnownSchemas,
         current: &TableSchema,
         mut properties: TableProperties,
         table_rows: i64,
+        is_named: bool,
     ) -> RowEncoder<'a> {
         let mut evolution = SchemaEvolution {
             schema: current.clone(),
             field_columns: std::mem::take(&mut properties.field_columns),
             notes: Vec::new(),
         };
-        let plans = ValuePlans::new(records, known, &properties, table_rows, &mut evolution);
+        let plans =
+            ValuePlans::new(records, known, &properties, table_rows, is_named, &mut evolution);
         let SchemaEvolution { mut schema, field_columns, notes } = evolution;
         schema.schema_id += i32::from(schema != *current);
         records.sort_by_time();
@@ -353,6 +356,7 @@ mod tests {
             &TableSchema::default(),
             TableProperties::default(),
             0,
+            true,
         );
         let mut found = Vec::new();
         for has_dictionary in [true, false] {
@@ -387,6 +391,7 @@ mod tests {
                 &TableSchema::default(),
                 TableProperties::default(),
                 0,
+                true,
             );
             let (file, _) = encoder.next_file(String::new(), 1).unwrap();
             assert_eq!((file.rows, encoder.properties.error_rows.count), (1, errors));

@@ -53,28 +53,27 @@ pub fn next_merge(files: &[DataFile], table_rows: i64) -> Option<Range<usize>> {
     })
 }
 
+impl Snapshot {
+    /// Only such a snapshot replaces the earlier ones. A stream that has read all rows names the last that had new rows, and fails if that
+    /// is gone before the stream has seen the next.
+    fn changes_files(&self) -> bool {
+        self.summary.added_data_files != "0"
+    }
+}
+
 impl TableMetadata {
     pub(crate) fn expire_snapshots(&mut self, now_ms: i64) {
         let (age_ms, count_max) = match self.properties.settings.snapshot_age_ms {
             Some(age_ms) => (age_ms, KEPT_SNAPSHOTS_MAX),
             None => (RETENTION_MS, SNAPSHOTS_MAX),
         };
-        let replaced = self
-            .snapshots_up_to_last_change()
-            .iter()
-            .skip(1)
-            .take_while(|next| now_ms.saturating_sub(next.timestamp_ms) > age_ms)
-            .count();
+        let is_old = |one: &Snapshot| now_ms.saturating_sub(one.timestamp_ms) > age_ms;
+        let replaced =
+            self.snapshots.iter().rposition(|one| one.changes_files() && is_old(one)).unwrap_or(0);
         self.snapshots.drain(..replaced.max(self.snapshots.len().saturating_sub(count_max)));
         self.schemas.retain(|schema| {
             self.snapshots.iter().any(|snapshot| snapshot.schema_id == schema.schema_id)
         });
-    }
-
-    /// A snapshot without a new file replaces no other. A stream that has read all rows names the one before it, and fails if that is gone.
-    fn snapshots_up_to_last_change(&self) -> &[Snapshot] {
-        let last = self.snapshots.iter().rposition(|one| one.summary.added_data_files != "0");
-        &self.snapshots[..last.map_or(0, |last| last + 1)]
     }
 
     /// Whether snapshots expire before the age that the user has chosen.
@@ -86,7 +85,8 @@ impl TableMetadata {
     pub fn has_only_expired_history(&self, now_ms: i64) -> bool {
         const CLOCK_MARGIN_MS: i64 = 60_000;
         let age_ms = self.properties.settings.snapshot_age_ms.unwrap_or(0).max(RETENTION_MS);
-        matches!(self.snapshots_up_to_last_change(), [_, .., current] if now_ms.saturating_sub(current.timestamp_ms) - CLOCK_MARGIN_MS > age_ms)
+        let last = self.snapshots.iter().skip(1).rfind(|one| one.changes_files());
+        last.is_some_and(|last| now_ms.saturating_sub(last.timestamp_ms) - CLOCK_MARGIN_MS > age_ms)
     }
 
     /// The oldest version that a reader may still use. `written_ms` has the time of each version, by the store's clock.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_schema::framing::{FramedPayload, RecordPart, SchemaIdentifier, take_zigzag};
+use ottla_schema::framing::{RecordPart, SchemaIdentifier, take_zigzag};
 use ottla_schema::{ParsedSchema, SchemaFormat, TypeTree, ValueType};
 
 use crate::evolution::SchemaEvolution;
@@ -48,6 +48,7 @@ impl ValuePlans {
         known: &KnownSchemas,
         properties: &TableProperties,
         table_rows: i64,
+        is_named: bool,
         evolution: &mut SchemaEvolution,
     ) -> ValuePlans {
         let had_only_text = evolution.schema.fields == TableSchema::default().fields;
@@ -84,12 +85,17 @@ impl ValuePlans {
         }
         let mut fields = evolution.field_columns.of_json_schemas.0.clone();
         properties.settings.columns.add_to(&mut fields);
-        // A declaration holds for all topics of a pattern, and must not take the names of the fields in a topic of Avro.
-        let has_json = || {
-            has_json_schema || had_only_text && table_rows > 0 || has_plain_value(records, known)
+        let declared = ValueFields { fields, is_record: true };
+        // A declaration holds for all topics of a pattern. It must not take the names of the fields in a topic of Avro, or make an error
+        // of each line in a topic of text.
+        let applies = || {
+            is_named
+                || has_json_schema
+                || has_plain_object(records)
+                || has_columns(&declared, evolution)
         };
-        let declared = (!fields.is_empty() && has_json())
-            .then(|| place(ValueFields { fields, is_record: true }, evolution));
+        let declared =
+            (!declared.fields.is_empty() && applies()).then(|| place(declared, evolution));
         let is_new = |value: &ValueFields| has_new_column(value, &evolution.schema, last_id);
         if table_rows > 0
             && (has_json_columns && had_only_text || declared.iter().flatten().any(is_new))
@@ -113,13 +119,21 @@ fn place(mut value: ValueFields, evolution: &mut SchemaEvolution) -> Result<Valu
     evolution.place(&mut value.fields).map(|()| value)
 }
 
-fn has_plain_value(records: &PendingRecords, known: &KnownSchemas) -> bool {
-    let is_known =
-        |framed: FramedPayload<'_>| known.contains_key(&(RecordPart::Value, framed.identifier));
-    let mut all = (0..records.count()).map(|index| records.get(index));
-    all.any(|record| {
-        record.value.is_some() && !record.framed(RecordPart::Value).is_some_and(is_known)
+fn has_plain_object(records: &PendingRecords) -> bool {
+    let mut values = (0..records.count()).filter_map(|index| records.get(index).value);
+    values.any(|value| {
+        value
+            .strip_prefix("\u{feff}".as_bytes())
+            .unwrap_or(value)
+            .trim_ascii_start()
+            .starts_with(b"{")
     })
+}
+
+/// Whether the table already has a column for each field.
+fn has_columns(value: &ValueFields, evolution: &SchemaEvolution) -> bool {
+    let mut trial = evolution.clone();
+    place(value.clone(), &mut trial).is_ok() && trial.schema == evolution.schema
 }
 
 /// Whether one of the placed fields has a column, or a nested one, with an id above `last_id`.

@@ -314,6 +314,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             metadata.schema(),
             properties,
             self.table.state.rows(),
+            self.lake.options.topics.spells(topic),
         );
         let mut files = Vec::new();
         while !encoder.is_done() {

@@ -186,19 +186,36 @@ fn plain_json_fills_the_columns_of_the_json_schemas() {
         table.commit(&values),
         [r#"kafka_value={"c":10} c=10.0"#, r#"kafka_value={"c":1} c=1.0"#]
     );
-    assert_eq!(table.commit(&[r#"{"c":20}"#]), [r#"kafka_value={"c":20} c=20.0"#]);
     assert!(table.notes.is_empty());
+    let other = r#"{"properties": {"c": {"type": "integer"}}}"#;
+    let value = table.value(SchemaFormat::Json, other, &[], "{}");
+    table.commit(&[value]);
+    assert_eq!(table.commit(&[r#"{"c":20}"#]), [r#"kafka_value={"c":20} c=20.0"#]);
 }
 
 #[test]
-fn a_declaration_takes_no_name_in_a_table_without_json() {
+fn the_declaration_of_a_pattern_takes_no_name_in_a_table_without_json() {
     let mut table = TestTable::with_columns("amount:double");
-    table.commit(&[""; 0]);
+    table.is_named = false;
+    assert_eq!(table.commit(&["GET /"]), ["kafka_value=GET /"]);
     let schema =
         r#"{"type": "record", "name": "Order", "fields": [{"name": "amount", "type": "long"}]}"#;
     let value = table.value(SchemaFormat::Avro, schema, &[], r#"{"amount": 5}"#);
     assert_eq!(table.commit(&[value]), ["kafka_value_type=Order amount=5"]);
     assert!(table.notes.is_empty());
+}
+
+#[test]
+fn a_snapshot_without_files_does_not_end_the_one_that_a_stream_has_read() {
+    let mut table = TestTable::new();
+    table.commit(&["{}"]);
+    table.state.metadata.properties.settings.columns = "a:long".parse().unwrap();
+    table.commit(&[""; 0]);
+    for (hours, snapshots) in [(2, 3), (4, 2)] {
+        table.now_ms = hours * 3_600_000;
+        table.commit(&["{}"]);
+        assert_eq!(table.state.metadata.snapshot_count(), snapshots);
+    }
 }
 
 /// Parquet's writer fails if the levels of a row are wrong, and its reader assembles them again.

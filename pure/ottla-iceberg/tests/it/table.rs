@@ -17,6 +17,8 @@ use serde_json::Value;
 pub(crate) struct TestTable {
     pub(crate) state: TableState,
     known: KnownSchemas,
+    pub(crate) is_named: bool,
+    pub(crate) now_ms: i64,
     /// The warnings of the last commit.
     pub(crate) notes: Vec<String>,
     pub(crate) empty_columns: Vec<String>,
@@ -29,6 +31,8 @@ impl TestTable {
         TestTable {
             state,
             known: KnownSchemas::new(),
+            is_named: true,
+            now_ms: 0,
             notes: Vec::new(),
             empty_columns: Vec::new(),
         }
@@ -77,6 +81,7 @@ impl TestTable {
             metadata.schema(),
             properties,
             self.state.rows(),
+            self.is_named,
         );
         let version = metadata.version + 1;
         let mut files = Vec::new();
@@ -92,7 +97,7 @@ impl TestTable {
         self.notes = notes;
         let change =
             TableChange::Append { files, schema, position: Default::default(), properties };
-        self.state = self.state.prepare(change, "/t", 0, 2 * version as u64).next;
+        self.state = self.state.prepare(change, "/t", self.now_ms, 2 * version as u64).next;
         assert_eq!(
             TableMetadata::decode(version, &self.state.metadata.encode()).unwrap(),
             self.state.metadata

@@ -40,6 +40,9 @@ pub(super) async fn print(env: &OsEnv, flags: &LakeFlags) -> Result<Exit, (Exit,
         "These columns fit the {} newest JSON objects. Check them, and pass them in quotes to --columns.",
         sample.objects
     ));
+    if sample.has_schema {
+        note("These values have a JSON Schema, which may allow more than this sample shows. Prefer --json-schema with a file of that schema.".to_owned());
+    }
     if !whole_numbers.is_empty() {
         note(format!(
             "Write double for long if one of these may get a fraction: {}",
