@@ -56,7 +56,7 @@ struct ValueCells<'a> {
 }
 
 impl<'a> RowEncoder<'a> {
-    /// `is_named` says that the user has named the topic, and not matched it by a pattern.
+    /// `is_named` says that this run declares columns for the topic by its name, and not by a pattern.
     pub fn new(
         records: &'a mut PendingRecords,
         known: &'a KnownSchemas,

@@ -56,8 +56,8 @@ pub fn next_merge(files: &[DataFile], table_rows: i64) -> Option<Range<usize>> {
 impl Snapshot {
     /// Only such a snapshot replaces the earlier ones. A stream that has read all rows names the last that had new rows, and fails if that
     /// is gone before the stream has seen the next.
-    fn changes_files(&self) -> bool {
-        self.summary.added_data_files != "0"
+    fn adds_rows(&self) -> bool {
+        self.summary.operation == "append" && self.summary.added_data_files != "0"
     }
 }
 
@@ -69,7 +69,7 @@ impl TableMetadata {
         };
         let is_old = |one: &Snapshot| now_ms.saturating_sub(one.timestamp_ms) > age_ms;
         let replaced =
-            self.snapshots.iter().rposition(|one| one.changes_files() && is_old(one)).unwrap_or(0);
+            self.snapshots.iter().rposition(|one| one.adds_rows() && is_old(one)).unwrap_or(0);
         self.snapshots.drain(..replaced.max(self.snapshots.len().saturating_sub(count_max)));
         self.schemas.retain(|schema| {
             self.snapshots.iter().any(|snapshot| snapshot.schema_id == schema.schema_id)
@@ -81,11 +81,11 @@ impl TableMetadata {
         self.snapshots.len() >= KEPT_SNAPSHOTS_MAX
     }
 
-    /// Whether a table without new rows needs a last commit, which leaves only its current snapshot.
+    /// Whether a table without new rows needs a last commit, which expires the snapshots before its last rows.
     pub fn has_only_expired_history(&self, now_ms: i64) -> bool {
         const CLOCK_MARGIN_MS: i64 = 60_000;
         let age_ms = self.properties.settings.snapshot_age_ms.unwrap_or(0).max(RETENTION_MS);
-        let last = self.snapshots.iter().skip(1).rfind(|one| one.changes_files());
+        let last = self.snapshots.iter().skip(1).rfind(|one| one.adds_rows());
         last.is_some_and(|last| now_ms.saturating_sub(last.timestamp_ms) - CLOCK_MARGIN_MS > age_ms)
     }
 

@@ -7,6 +7,7 @@ use ottla_schema::{ParsedSchema, SchemaFormat, TypeTree, ValueType};
 
 use crate::evolution::SchemaEvolution;
 use crate::fields::ValueFields;
+use crate::json_shredder::whole_json;
 use crate::pending::PendingRecords;
 use crate::plan::ShreddingPlan;
 use crate::properties::TableProperties;
@@ -120,13 +121,10 @@ fn place(mut value: ValueFields, evolution: &mut SchemaEvolution) -> Result<Valu
 }
 
 fn has_plain_object(records: &PendingRecords) -> bool {
-    let mut values = (0..records.count()).filter_map(|index| records.get(index).value);
-    values.any(|value| {
-        value
-            .strip_prefix("\u{feff}".as_bytes())
-            .unwrap_or(value)
-            .trim_ascii_start()
-            .starts_with(b"{")
+    let values = (0..records.count()).filter_map(|index| records.get(index).value);
+    let mut texts = values.filter_map(|value| str::from_utf8(value).ok());
+    texts.any(|text| {
+        whole_json(text.trim_start_matches('\u{feff}')).is_ok_and(|json| json.starts_with('{'))
     })
 }
 

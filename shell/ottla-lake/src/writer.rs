@@ -314,7 +314,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             metadata.schema(),
             properties,
             self.table.state.rows(),
-            self.lake.options.topics.spells(topic),
+            self.lake.options.topics.spells(topic) && self.lake.options.settings.columns.is_some(),
         );
         let mut files = Vec::new();
         while !encoder.is_done() {

@@ -197,7 +197,7 @@ fn plain_json_fills_the_columns_of_the_json_schemas() {
 fn the_declaration_of_a_pattern_takes_no_name_in_a_table_without_json() {
     let mut table = TestTable::with_columns("amount:double");
     table.is_named = false;
-    assert_eq!(table.commit(&["GET /"]), ["kafka_value=GET /"]);
+    assert_eq!(table.commit(&["{main} up"]), ["kafka_value={main} up"]);
     let schema =
         r#"{"type": "record", "name": "Order", "fields": [{"name": "amount", "type": "long"}]}"#;
     let value = table.value(SchemaFormat::Avro, schema, &[], r#"{"amount": 5}"#);

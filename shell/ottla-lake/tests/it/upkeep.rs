@@ -248,3 +248,20 @@ fn a_failed_deletion_hides_no_missing_file() {
         assert!(failure.unwrap().to_string().contains(".parquet is missing"));
     });
 }
+
+#[test]
+fn an_idle_table_keeps_the_snapshot_of_its_last_rows_after_a_merge() {
+    run(1, 1, async |world, store| {
+        for _ in 0..10 {
+            world.write(1).await;
+            world.catch_up(&store).await;
+        }
+        for _ in 0..3 {
+            world.pass_minutes(120);
+            world.catch_up(&store).await;
+        }
+        let table = TableView::of(&store);
+        assert_eq!(table.files(table.version()).len(), 1);
+        assert_eq!(table.rows_of_snapshots(), [10, 10], "a stream names the first of them");
+    });
+}
