@@ -40,6 +40,7 @@ pub const TARGETS: &[FuzzTarget] = &[
     target::logins::PLAIN,
     target::logins::SCRAM,
     target::logins::BEARER,
+    target::logins::KERBEROS,
     target::logins::WEB_TOKEN,
     target::logins::TOKEN_CLAIMS,
     target::schemas::SCHEMA,

@@ -28,6 +28,24 @@ pub const SCRAM: FuzzTarget = FuzzTarget {
     },
 };
 
+/// Fuzzes the keytab, the ticket cache, `krb5.conf`, the tokens, and the rules after a line with a principal.
+pub const KERBEROS: FuzzTarget = FuzzTarget {
+    name: "kerberos",
+    constant: 64 << 20,
+    run: ottla_kerberos::parse_everything,
+    seeds: || {
+        let seeds: [&[u8]; 6] = [
+            include_bytes!("kerberos/keytab"),
+            include_bytes!("kerberos/tickets"),
+            include_bytes!("kerberos/token"),
+            b"\x05\x04\0\xff\0\x0c\0\0\0\0\0\0\0\0\0\x01\x01\0\0\0twelve bytes",
+            b"[libdefaults]\nclockskew = 5m\n[realms]\nA = {\nkdc = a:88\n}\n",
+            b"a/b@A\nRULE:[2:$1@$0](.*)s/(a)@.*/$1/g/L,DEFAULT",
+        ];
+        seeds.map(Vec::from).into()
+    },
+};
+
 pub const BEARER: FuzzTarget = FuzzTarget {
     name: "bearer",
     constant: 64 << 10,

@@ -65,4 +65,4 @@ impl KeyUsage {
 }
 
 /// The SASL mechanisms as a prefix spells them.
-const MECHANISMS: [&str; 4] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
+const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];

@@ -41,6 +41,23 @@ impl JavaPattern {
     ///
     /// # Errors If a search reaches its limit, or the replacement is invalid.
     pub fn replace_all(&self, name: &str, replacement: &str) -> Result<String, &'static str> {
+        self.replace(name, replacement, true)
+    }
+
+    /// Java's `replaceFirst`.
+    ///
+    /// # Errors
+    /// Those of [`JavaPattern::replace_all`].
+    pub fn replace_first(&self, name: &str, replacement: &str) -> Result<String, &'static str> {
+        self.replace(name, replacement, false)
+    }
+
+    fn replace(
+        &self,
+        name: &str,
+        replacement: &str,
+        takes_all: bool,
+    ) -> Result<String, &'static str> {
         let mut result = String::new();
         let mut copied = 0;
         let mut from = Some(0);
@@ -54,6 +71,7 @@ impl JavaPattern {
                 .ok_or("the replacement names no group, or ends in a backslash")?;
             copied = found.end();
             from = match found.as_str() {
+                _ if !takes_all => None,
                 "" => name[copied..].chars().next().map(|next| copied + next.len_utf8()),
                 _ => Some(copied),
             };

@@ -73,6 +73,7 @@ impl LoginModule {
     /// Whether this is Kafka's login module for the SASL mechanism, judging by its class name.
     pub fn serves(&self, mechanism: &str) -> bool {
         let family = mechanism.split('-').next().unwrap_or_default();
+        let family = if family.eq_ignore_ascii_case("GSSAPI") { "Krb5" } else { family };
         let class = self.class.rsplit('.').next().unwrap_or_default();
         class.eq_ignore_ascii_case(&format!("{family}LoginModule"))
     }
@@ -142,7 +143,16 @@ pub fn options(text: &str) -> Result<LoginModule, String> {
 
 /// The login file that the options of a JVM name, as in `KAFKA_OPTS`.
 pub fn file_in(jvm_options: &str) -> Option<&str> {
-    let (_, rest) = jvm_options.rsplit_once("-Djava.security.auth.login.config=")?;
+    path_after(jvm_options, "-Djava.security.auth.login.config=")
+}
+
+/// The `krb5.conf` that the options of a JVM name.
+pub fn kerberos_file_in(jvm_options: &str) -> Option<&str> {
+    path_after(jvm_options, "-Djava.security.krb5.conf=")
+}
+
+fn path_after<'a>(jvm_options: &'a str, option: &str) -> Option<&'a str> {
+    let (_, rest) = jvm_options.rsplit_once(option)?;
     // A second `=` tells Java to read no other file.
     let path =
         rest.trim_start_matches('=').split(char::is_whitespace).next()?.trim_matches(['"', '\'']);

@@ -2,6 +2,8 @@
 
 pub(crate) mod users;
 
+pub(crate) mod kerberos;
+
 pub(crate) mod sources;
 
 pub(crate) mod issuer;

@@ -125,7 +125,7 @@ pub use producer::{
     Acks, CommitError, Delivered, Delivery, OpenTransaction, Producer, ProducerOptions,
     ProducerRecord, TransactionOptions, TransactionWriter,
 };
-pub use security::{ClientSecurity, ClientTls, TlsSettings, TokenLogin};
+pub use security::{ClientSecurity, ClientTls, KerberosLogin, TlsSettings, TokenLogin};
 pub use share::{
     AckOutcome, LockedRecord, ShareAck, ShareAcquireMode, ShareConsumer, ShareConsumerOptions,
 };

@@ -1,6 +1,8 @@
 //! Encryption and login of a client's connections.
 
 use ottla_env::Disk;
+use ottla_kerberos::GSSAPI;
+pub use ottla_kerberos::KerberosLogin;
 use ottla_sasl::jaas::{self, LoginModule};
 use ottla_sasl::oauth::OAUTHBEARER;
 pub use ottla_tls::{ClientTls, TlsSettings};
@@ -28,6 +30,8 @@ pub enum TokenLogin {
     Delegation(Login),
     /// OAUTHBEARER.
     Bearer(BearerLogin),
+    /// GSSAPI, with a ticket of Kerberos.
+    Kerberos(KerberosLogin),
 }
 
 impl ClientSecurity {
@@ -42,8 +46,9 @@ impl ClientSecurity {
         ClientSecurity { login: None, token: Some(token), ..self }
     }
 
-    /// Logs in as Kafka's Java client would. Asks `value` for `sasl.mechanism`, `sasl.jaas.config` and the keys
-    /// `sasl.oauthbearer.*`. Reads the truststore of a token issuer from `disk`.
+    /// Logs in as Kafka's Java client would. Asks `value` for `sasl.mechanism`, `sasl.jaas.config`,
+    /// `sasl.kerberos.service.name` and the keys `sasl.oauthbearer.*`. Reads the truststore of a token issuer, `krb5.conf` and a keytab
+    /// from `disk`.
     ///
     /// # Errors
     /// If a setting is missing or wrong. The text names no secret.
@@ -64,8 +69,17 @@ impl ClientSecurity {
                 self.with_token(TokenLogin::Bearer(BearerLogin::read(&module, value, disk)?))
             );
         }
+        let service_name = value("sasl.kerberos.service.name");
+        // GSSAPI is the default of Kafka's clients. Without a sign of Kerberos, the mechanism was more likely forgotten.
+        let has_kerberos =
+            module.as_ref().map_or(service_name.is_some(), |module| module.serves(GSSAPI));
+        if name.eq_ignore_ascii_case(GSSAPI) || name.is_empty() && has_kerberos {
+            let module = module.unwrap_or_else(|| LoginModule::new(GSSAPI));
+            let login = KerberosLogin::read(disk, &module, service_name.as_deref())?;
+            return Ok(self.with_token(TokenLogin::Kerberos(login)));
+        }
         let mechanism = LoginMechanism::by_name(&name).ok_or_else(|| {
-            format!("set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, not to {name:?}")
+            format!("set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI, not to {name:?}")
         })?;
         let module = module.ok_or("sasl.jaas.config is missing")?;
         let option = |name: &str| {

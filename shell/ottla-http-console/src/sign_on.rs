@@ -90,7 +90,8 @@ fn page(
 ) -> HttpResult<HttpResponse> {
     let config = call.node()?.gateway.config();
     let mechanisms = login_listener(&config).map(|listener| config.sasl_mechanisms(&listener.name));
-    let has_passwords = mechanisms.iter().flatten().any(|name| name != "OAUTHBEARER");
+    let has_passwords =
+        mechanisms.iter().flatten().any(|name| name != "OAUTHBEARER" && name != "GSSAPI");
     let html =
         frame::session_context(&call.head).login(&LoginPage { title, message, has_passwords });
     Ok(answer::with_status(

@@ -33,6 +33,7 @@ const FLOORS: &[(&str, &str, u8)] = &[
     ("shell", "ottla-env", 1),
     ("shell", "ottla-store", 3),
     ("shell", "ottla-tls", 2),
+    ("shell", "ottla-kerberos", 2),
     ("shell", "ottla-log", 4),
     ("shell", "ottla-client", 3),
     ("shell", "ottla-quorum", 5),

@@ -17,8 +17,9 @@ pub(crate) const NO_DELETE_DELAY: &str =
     "deleted records leave the disk within seconds, and only a backup can bring them back";
 pub(crate) const NO_JVM: &str = "Ottla has no JVM and loads no Java classes";
 pub(crate) const NO_PURGATORY: &str = "Ottla has no purgatory to purge";
-pub(crate) const NO_SECURITY: &str =
-    "this version does not support Kerberos and OAuth client assertions";
+pub(crate) const NO_RENEWAL: &str =
+    "Ottla gets a Kerberos ticket itself, when a connection needs one";
+pub(crate) const NO_SECURITY: &str = "this version does not support OAuth client assertions";
 pub(crate) const NO_SCOPES: &str = "rights come from ACLs, not from scopes";
 pub(crate) const OWN_TIER: &str =
     "Ottla's tier needs no plugin, and is turned on by ottla.tier.url";

@@ -1,14 +1,14 @@
 //! Keys of SASL.
 
 use crate::check::{Check, at_least};
-use crate::keys::reason::{NO_JVM, NO_SECURITY, ON_DEMAND};
+use crate::keys::reason::{NO_JVM, NO_RENEWAL, ON_DEMAND};
 use crate::value::Password;
 
 keys! {
     /// SASL.
     SaslConfig in Broker for AllNodes;
     fields {
-        /// SASL mechanisms that are offered: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER.
+        /// SASL mechanisms that are offered: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and GSSAPI.
         enabled_mechanisms: Vec<String> = "GSSAPI", Check::Any, "sasl.enabled.mechanisms",
             PerBroker, Medium, for Listeners;
         /// Login module and its options, users among them.
@@ -29,6 +29,10 @@ keys! {
         /// SASL mechanism towards the controller.
         String "sasl.mechanism.controller.protocol" = "GSSAPI", Check::Any,
             ReadOnly, High;
+        /// How a Kerberos principal becomes the name of a user.
+        List "sasl.kerberos.principal.to.local.rules" = "DEFAULT", Check::Any, PerBroker, Medium, for Mechanisms;
+        /// The first part of the other nodes' Kerberos principals. By default it is `serviceName` of the login module, or else `kafka`.
+        String "sasl.kerberos.service.name" = null, Check::Any, PerBroker, Medium, for Mechanisms;
     }
     accepted {
         /// A Java class that answers SASL client callbacks.
@@ -61,20 +65,15 @@ keys! {
         Long "sasl.login.retry.backoff.ms" = "100", Check::Any, ReadOnly, Low => ON_DEMAND;
         /// Path of kinit.
         String "sasl.kerberos.kinit.cmd" = "/usr/bin/kinit", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium => NO_RENEWAL;
         /// Shortest time between two Kerberos logins.
         Long "sasl.kerberos.min.time.before.relogin" = "60000", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
-        /// How a Kerberos principal becomes a short name.
-        List "sasl.kerberos.principal.to.local.rules" = "DEFAULT", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
-        /// Kerberos principal of the brokers.
-        String "sasl.kerberos.service.name" = null, Check::Any, PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium => NO_RENEWAL;
         /// Jitter of the renewal of a Kerberos ticket.
         Double "sasl.kerberos.ticket.renew.jitter" = "0.05", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium => NO_RENEWAL;
         /// Share of a Kerberos ticket's lifetime after which it is renewed.
         Double "sasl.kerberos.ticket.renew.window.factor" = "0.8", Check::Any,
-            PerBroker, Medium => NO_SECURITY;
+            PerBroker, Medium => NO_RENEWAL;
     }
 }

@@ -10,7 +10,7 @@ use crate::secured::PeerListener;
 const DIRECTORIES_MAX: usize = 64;
 
 /// The supported SASL mechanisms.
-const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
+const MECHANISMS: [&str; 5] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"];
 
 /// Two keys with their values. The first value must not be greater than the second.
 type OrderedKeys = ((&'static str, i64), (&'static str, i64));
@@ -146,7 +146,8 @@ impl BrokerConfig {
             self.supported_mechanisms(name, errors);
             let Some(peer) = peers.iter().find(|peer| peer.name == *name) else { continue };
             let offered = self.sasl_mechanisms(name);
-            let own = self.layers.set_value(peer.mechanism_key).unwrap_or_default();
+            let own =
+                crate::resolve::broker_text(&self.layers, peer.mechanism_key).unwrap_or_default();
             if self.has_peers() && !offered.contains(&own.trim().to_ascii_uppercase()) {
                 let message = format!(
                     "nodes log in to each other on listener {name}; name one of its mechanisms: {}",

@@ -9,6 +9,7 @@ use ottla_client::{ClientOptions, ClientSecurity, Connection, Error, LoginMechan
 use ottla_config::secured::{self, PeerListener};
 use ottla_config::{BrokerConfig, Layers, NodeListener, SecurityProtocol};
 use ottla_env::{Env, MonoTime};
+use ottla_kerberos::GSSAPI;
 use ottla_sasl::oauth::{OAUTHBEARER, WebToken};
 use ottla_sasl::scram::{ScramKeys, ScramMechanism};
 use ottla_tls::{ServerTls, TlsSettings};
@@ -17,6 +18,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::issuer::TokenIssuer;
+use super::kerberos::{self, KerberosListeners};
 use super::sources::{self, PeerSource};
 use super::token_keys::TokenKeys;
 use crate::security::users;
@@ -40,6 +42,7 @@ pub(crate) struct Keyring {
     /// The claims of the tokens with which this node logs in to others, by [`PeerRole`], once it has got them.
     own_claims: [OnceLock<Value>; 2],
     pub(super) token_keys: TokenKeys,
+    pub(super) kerberos: KerberosListeners,
     /// Held during a refresh, so that older settings never replace newer ones.
     refreshing: tokio::sync::Mutex<()>,
     warned: Mutex<BTreeMap<String, MonoTime>>,
@@ -108,6 +111,7 @@ impl Keyring {
             issuers: issuers.collect_map(),
             own_claims: Default::default(),
             token_keys: TokenKeys::default(),
+            kerberos: KerberosListeners::default(),
             refreshing: tokio::sync::Mutex::new(()),
             warned: Mutex::default(),
         };
@@ -126,7 +130,7 @@ impl Keyring {
     /// Whether there is anything to refresh.
     pub(crate) fn is_used(&self) -> bool {
         !self.listeners.is_empty()
-            || self.issuers.values().any(Result::is_ok)
+            || !self.issuers.is_empty()
             || self.peers.iter().any(|peer| peer.protocol != SecurityProtocol::Plaintext)
     }
 
@@ -196,6 +200,13 @@ impl Keyring {
             .collect()
     }
 
+    fn kerberos_listeners(&self, layers: &Layers) -> Vec<&String> {
+        self.issuers
+            .keys()
+            .filter(|name| secured::mechanisms(layers, name).contains(GSSAPI))
+            .collect()
+    }
+
     /// Tries other settings on the listeners that they affect, and changes nothing. Waits for the disk.
     ///
     /// # Errors
@@ -224,6 +235,9 @@ impl Keyring {
         }
         for (name, issuer) in self.offered_issuers(layers) {
             issuer.as_ref().map_err(|text| fault(name, text))?;
+        }
+        for name in self.kerberos_listeners(layers).into_iter().filter(|name| affects(name)) {
+            kerberos::try_settings(env.disk(), layers, name).map_err(|text| fault(name, &text))?;
         }
         Ok(())
     }
@@ -285,7 +299,15 @@ impl Keyring {
             Ok((_, security)) => Connection::open_to_node(env, address, options, security).await,
             Err(fault) => Err(Error::Invalid(fault.clone())),
         };
-        if let Err(error @ (Error::Invalid(_) | Error::Answer { .. })) = &opened {
+        let has_kerberos = matches!(
+            &keys.peers[role as usize],
+            Ok((_, ClientSecurity { token: Some(TokenLogin::Kerberos(_)), .. }))
+        );
+        if let Err(error) = &opened
+            && (matches!(error, Error::Invalid(_) | Error::Answer { .. })
+                // A KDC that is away looks like a lost connection.
+                || has_kerberos && matches!(error, Error::Disconnected { .. }))
+        {
             let listener = &self.peers[role as usize].name;
             self.warn(
                 env,
@@ -332,6 +354,11 @@ impl Keyring {
         }
         for (name, issuer) in self.offered_issuers(layers) {
             faults.extend(issuer.as_ref().err().map(|fault| (name, fault.clone())));
+        }
+        for name in self.kerberos_listeners(layers) {
+            faults.extend(
+                self.kerberos.load(env.disk(), layers, name).err().map(|fault| (name, fault)),
+            );
         }
         for (name, (_, tls)) in &keys.listeners {
             if tls.expires_at_ms() < env.wall_ms() {

@@ -3,7 +3,7 @@
 //! At many identity providers people choose their own names, and a node's user may do everything. A node knows its own user. It knows
 //! the users of other nodes only as super users that could log in at a listener for nodes, so those are refused too.
 
-use ottla_client::LoginMechanism;
+use ottla_client::{LoginMechanism, TokenLogin};
 use ottla_config::{BrokerConfig, SecurityProtocol, secured};
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::private_fields::NodePrincipal;
@@ -12,7 +12,7 @@ use ottla_sasl::oauth::TokenHolder;
 use ottla_sasl::scram::ScramMechanism;
 
 use super::keyring::{Keyring, OwnLogin};
-use super::{issuer, users};
+use super::{issuer, kerberos, users};
 
 const NAMES_NODE: LoginRefusal = LoginRefusal::Token(
     "has the name of a node's own user; a person needs another name, and a node's client must be in ottla.oauthbearer.node.client.ids",
@@ -41,7 +41,7 @@ pub(super) fn check_client_ids(config: &BrokerConfig, keyring: &Keyring) -> Resu
         ));
     }
     let meets_people = |own: &OwnLogin<'_>| {
-        own.security.token.is_some()
+        matches!(own.security.token, Some(TokenLogin::Bearer(_)))
             && issuer::claim_rules(&config.layers, &own.listener.name)
                 .is_ok_and(|rules| rules.is_for_people)
     };
@@ -143,6 +143,9 @@ pub(crate) fn check(
 
 /// `None` for a certificate, and for a token whose claims are not known.
 fn user_of(config: &BrokerConfig, own: &OwnLogin<'_>) -> Option<String> {
+    if let Some(TokenLogin::Kerberos(login)) = &own.security.token {
+        return login.user(&kerberos::name_rules(&config.layers, &own.listener.name));
+    }
     match &own.security.login {
         Some(login) => Some(login.user.clone()),
         None if own.listener.protocol == SecurityProtocol::Plaintext => Some("ANONYMOUS".into()),

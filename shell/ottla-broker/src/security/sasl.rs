@@ -3,11 +3,13 @@
 //!
 //! A session ends after `connections.max.reauth.ms`, or when its token expires. A client logs in again before that.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{BrokerConfig, secured};
 use ottla_env::{Env, MonoTime};
+use ottla_kerberos::{AcceptorStep, GSSAPI, TicketAcceptor, TicketRefusal};
 use ottla_metadata::image::{MetadataImage, UserGroups};
 use ottla_protocol::Str;
 use ottla_sasl::LoginRefusal;
@@ -129,6 +131,8 @@ enum SaslState {
         challenge: Box<Challenge>,
         is_token: bool,
     },
+    /// A Kerberos ticket has been accepted, and more tokens follow.
+    Ticketed(ChosenMechanism, Box<TicketAcceptor>),
     Done,
 }
 
@@ -146,6 +150,7 @@ impl ChosenMechanism {
             MechanismKind::Plain => PLAIN,
             MechanismKind::Scram(mechanism) => mechanism.name(),
             MechanismKind::Bearer => OAUTHBEARER,
+            MechanismKind::Kerberos => GSSAPI,
         }
     }
 }
@@ -155,6 +160,7 @@ enum MechanismKind {
     Plain,
     Scram(ScramMechanism),
     Bearer,
+    Kerberos,
 }
 
 /// The outcome of a mechanism.
@@ -191,6 +197,26 @@ pub(crate) enum SaslStep {
     },
 }
 
+pub(crate) enum SaslRefusal {
+    Login(LoginRefusal),
+    Ticket(TicketRefusal),
+}
+
+impl fmt::Display for SaslRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SaslRefusal::Login(refusal) => refusal.fmt(f),
+            SaslRefusal::Ticket(refusal) => refusal.fmt(f),
+        }
+    }
+}
+
+impl From<LoginRefusal> for SaslRefusal {
+    fn from(refusal: LoginRefusal) -> SaslRefusal {
+        SaslRefusal::Login(refusal)
+    }
+}
+
 impl SaslSession {
     pub(crate) fn new(listener: Arc<str>) -> SaslSession {
         SaslSession {
@@ -225,7 +251,7 @@ impl SaslSession {
             MechanismKind::Scram(mechanism) => {
                 realm.scram_keys(&self.listener, *mechanism, user).stored_key.0 != credential.0
             }
-            MechanismKind::Bearer => false,
+            MechanismKind::Bearer | MechanismKind::Kerberos => false,
         }
     }
 
@@ -237,7 +263,9 @@ impl SaslSession {
     /// The mechanism that the client has chosen, while its login goes on.
     pub(crate) fn chosen(&self) -> Option<ChosenMechanism> {
         match &self.state {
-            SaslState::Chosen(chosen) | SaslState::Challenged { chosen, .. } => Some(*chosen),
+            SaslState::Chosen(chosen)
+            | SaslState::Challenged { chosen, .. }
+            | SaslState::Ticketed(chosen, _) => Some(*chosen),
             SaslState::Begun | SaslState::Done => None,
         }
     }
@@ -248,6 +276,7 @@ impl SaslSession {
             Some(mechanism) => MechanismKind::Scram(mechanism),
             None if name.eq_ignore_ascii_case(PLAIN) => MechanismKind::Plain,
             None if name.eq_ignore_ascii_case(OAUTHBEARER) => MechanismKind::Bearer,
+            None if name.eq_ignore_ascii_case(GSSAPI) => MechanismKind::Kerberos,
             None => return false,
         };
         if !offered.iter().any(|one| one.eq_ignore_ascii_case(name)) {
@@ -265,11 +294,19 @@ impl SaslSession {
         &mut self,
         realm: &LoginRealm<'_, E>,
         message: &[u8],
-    ) -> Result<SaslStep, LoginRefusal> {
+    ) -> Result<SaslStep, SaslRefusal> {
         let (chosen, user, answer) = match std::mem::replace(&mut self.state, SaslState::Begun) {
             SaslState::Chosen(chosen) => match chosen.kind {
                 MechanismKind::Plain => (chosen, self.plain(realm, message)?, Vec::new()),
                 MechanismKind::Bearer => (chosen, self.bearer(realm, message).await?, Vec::new()),
+                MechanismKind::Kerberos => {
+                    let step =
+                        realm.keyring.kerberos.accept(realm.env, &self.listener, message).await;
+                    let step = step.ok_or(LoginRefusal::Token(
+                        "cannot be checked: the listener has no keytab",
+                    ))?;
+                    return self.kerberos(realm, chosen, step);
+                }
                 MechanismKind::Scram(mechanism) => {
                     let first = ClientFirst::parse(mechanism, message)?;
                     let mut random = [0; NONCE_BYTES];
@@ -292,11 +329,32 @@ impl SaslSession {
                 let answer = challenge.check(message)?.into_bytes();
                 (chosen, if is_token { realm.token_owner(&named.name)? } else { named }, answer)
             }
+            SaslState::Ticketed(chosen, acceptor) => {
+                return self.kerberos(realm, chosen, acceptor.step(message));
+            }
             SaslState::Begun | SaslState::Done => {
-                return Err(LoginRefusal::Malformed("the client has not chosen a mechanism"));
+                return Err(LoginRefusal::Malformed("the client has not chosen a mechanism").into());
             }
         };
-        self.finish(realm, chosen, user, answer)
+        Ok(self.finish(realm, chosen, user, answer)?)
+    }
+
+    /// As in Kafka, the session does not end with the ticket.
+    fn kerberos<E: Env>(
+        &mut self,
+        realm: &LoginRealm<'_, E>,
+        chosen: ChosenMechanism,
+        step: Result<AcceptorStep, TicketRefusal>,
+    ) -> Result<SaslStep, SaslRefusal> {
+        match step.map_err(SaslRefusal::Ticket)? {
+            AcceptorStep::Continue(acceptor, answer) => {
+                self.state = SaslState::Ticketed(chosen, acceptor);
+                Ok(SaslStep::Continue(answer))
+            }
+            AcceptorStep::Done(user) => {
+                Ok(self.finish(realm, chosen, ProvenUser::by_password(&user), Vec::new())?)
+            }
+        }
     }
 
     fn plain<E: Env>(

@@ -7,9 +7,12 @@ use ottla_client::{ClientSecurity, Login, LoginMechanism, TokenLogin};
 use ottla_config::secured::{self, PeerListener};
 use ottla_config::{Layers, SecurityProtocol, providers, resolve};
 use ottla_env::Disk;
+use ottla_kerberos::GSSAPI;
 use ottla_sasl::jaas;
 use ottla_sasl::oauth::OAUTHBEARER;
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
+
+use super::kerberos;
 
 /// TLS and login with which a node of these settings connects to brokers.
 ///
@@ -82,19 +85,23 @@ pub(super) fn tls_settings(
     fault.into_inner().map_or(settings, Err)
 }
 
-/// The source of this node's tokens, if it logs in to others by OAUTHBEARER.
+/// The source of this node's tokens, if it logs in to others by OAUTHBEARER or GSSAPI.
 fn own_token(
     disk: &impl Disk,
     layers: &Layers,
     peer: &PeerListener,
 ) -> Result<Option<TokenLogin>, String> {
-    let mechanism = layers.set_value(peer.mechanism_key).unwrap_or_default();
-    if !peer.protocol.has_login() || !mechanism.trim().eq_ignore_ascii_case(OAUTHBEARER) {
-        return Ok(None);
-    }
+    let name = resolve::broker_text(layers, peer.mechanism_key).unwrap_or_default();
+    let mechanism = match name.trim().to_ascii_uppercase().as_str() {
+        _ if !peer.protocol.has_login() => return Ok(None),
+        OAUTHBEARER => OAUTHBEARER,
+        // It is the default. Without its login module, the mechanism was more likely forgotten.
+        GSSAPI if kerberos::has_module(layers, &peer.name) => GSSAPI,
+        _ => return Ok(None),
+    };
     let value = |key: &str| match key {
-        "sasl.mechanism" => Some(OAUTHBEARER.to_owned()),
-        _ => secured::sasl_text(layers, &peer.name, OAUTHBEARER, key),
+        "sasl.mechanism" => Some(mechanism.to_owned()),
+        _ => secured::sasl_text(layers, &peer.name, mechanism, key),
     };
     let security = ClientSecurity::default().with_sasl(value, disk);
     security
@@ -108,8 +115,9 @@ pub(super) fn own_login(layers: &Layers, peer: &PeerListener) -> Result<Login, S
     let name = name.trim().to_ascii_lowercase();
     let mechanism = LoginMechanism::by_name(&name).ok_or_else(|| {
         format!(
-            "nodes log in to each other here; set {} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
-            peer.mechanism_key
+            "nodes log in to each other here; set {} to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, or give GSSAPI a Krb5LoginModule in {}",
+            peer.mechanism_key,
+            secured::mechanism_key(&peer.name, GSSAPI, "sasl.jaas.config")
         )
     })?;
     let key = format!("{}{name}.sasl.jaas.config", secured::listener_prefix(&peer.name));

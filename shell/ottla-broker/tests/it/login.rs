@@ -190,7 +190,7 @@ async fn mistakes_prevent_the_start<E: Env>(place: Place<E>) {
         ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT"),
     ];
     for (settings, fault) in [
-        (&[][..], "offers GSSAPI, which this version does not support; use PLAIN"),
+        (&[][..], "offers GSSAPI, which needs a keytab; name other mechanisms"),
         (
             &[("sasl.enabled.mechanisms", "PLAIN")][..],
             "PLAIN has no users; set listener.name.login.plain.sasl.jaas.config",

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_env::Env;
+use ottla_kerberos::{GSSAPI, InitiatorStep, KerberosLogin, LoginStart, TicketError};
 use ottla_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
@@ -16,7 +17,7 @@ use super::Connection;
 use crate::bearer::BearerLogin;
 use crate::error::{Error, Result};
 use crate::login::Login;
-use crate::options::ClientOptions;
+use crate::options::{ClientOptions, host_and_port};
 use crate::security::{ClientSecurity, TokenLogin};
 
 /// Random bytes of the client's nonce.
@@ -28,6 +29,7 @@ impl<E: Env> Connection<E> {
         match (&security.token, &security.login) {
             (Some(TokenLogin::Bearer(bearer)), _) => self.show_token(bearer).await,
             (Some(TokenLogin::Delegation(login)), _) => self.prove_password(login, true).await,
+            (Some(TokenLogin::Kerberos(login)), _) => Box::pin(self.show_ticket(login)).await,
             (None, Some(login)) => self.prove_password(login, false).await,
             (None, None) => Ok(0),
         }
@@ -82,6 +84,42 @@ impl<E: Env> Connection<E> {
             bearer.refused(self.env.wall_ms()).await;
         }
         Err(error)
+    }
+
+    async fn show_ticket(&self, login: &KerberosLogin) -> Result<i64> {
+        let host = host_and_port(&self.address).map_or(&*self.address, |(host, _)| host);
+        let unavailable =
+            |reason| Error::Disconnected { address: self.address.to_string(), reason };
+        self.choose(GSSAPI).await?;
+        let LoginStart { mut initiator, token, has_new_ticket, description } =
+            login.start(&self.env, host).await.map_err(|error| match error {
+                TicketError::Unavailable(reason) => unavailable(reason),
+                TicketError::Refused(reason) => Error::answer(
+                    ErrorCode::SaslAuthenticationFailed.code(),
+                    "get a Kerberos ticket",
+                    Some(&reason),
+                ),
+            })?;
+        let doing = &format!("log in {description} (the broker's log has the cause)");
+        let mut answer = match self.send_message(doing, token).await {
+            // The broker's key may have changed since this ticket was issued.
+            Err(error @ Error::Answer { .. }) if !has_new_ticket => {
+                login.refused(host);
+                return Err(unavailable(format!("{error}; the next login has a new ticket")));
+            }
+            answer => answer?,
+        };
+        loop {
+            let step = initiator.step(&answer.auth_bytes);
+            match step.map_err(|fault| {
+                Error::Invalid(format!("cannot log in to {}: {fault}", self.address))
+            })? {
+                InitiatorStep::Continue(token) => answer = self.send_message(doing, token).await?,
+                InitiatorStep::Last(token) => {
+                    return Ok(self.send_message(doing, token).await?.session_lifetime_ms);
+                }
+            }
+        }
     }
 
     async fn choose(&self, mechanism: &'static str) -> Result<()> {

@@ -97,7 +97,9 @@ pub fn security(value: impl Fn(&str) -> Option<String>) -> Result<ClientSecurity
         return Ok(security);
     }
     let module = match value(JAAS) {
-        None => jaas_file::client_module(&value("sasl.mechanism").unwrap_or_default())?,
+        None => jaas_file::client_module(
+            &value("sasl.mechanism").unwrap_or_else(|| "GSSAPI".to_owned()),
+        )?,
         own => own,
     };
     security.with_sasl(|key| if key == JAAS { module.clone() } else { value(key) }, &os::OsDisk)

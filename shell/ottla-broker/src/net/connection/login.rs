@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_config::BrokerConfig;
 use ottla_env::Env;
+use ottla_kerberos::{GSSAPI, TicketRefusal};
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
@@ -21,11 +22,11 @@ use crate::api::handlers::api_versions;
 use crate::api::principal::Principal;
 use crate::api::{body, dispatch};
 use crate::node::Node;
-use crate::security::sasl::{ChosenMechanism, LoginRealm, SaslSession, SaslStep};
+use crate::security::sasl::{ChosenMechanism, LoginRealm, SaslRefusal, SaslSession, SaslStep};
 
 /// Time that a client has for its login.
 const LOGIN_MAX: Duration = Duration::from_secs(30);
-/// Largest request before the login, unless it brings an OAuth token.
+/// Largest request before the login, unless it brings an OAuth token or a Kerberos ticket.
 const FRAME_MAX: usize = 64 << 10;
 
 /// The login on a listener that wants one.
@@ -55,10 +56,10 @@ impl ConnectionLogin {
         }
     }
 
-    /// The size limit for a request that carries an OAuth token. `None` unless the client has chosen OAUTHBEARER and is about to
-    /// send one.
+    /// The size limit for a request that carries an OAuth token or a Kerberos ticket. `None` unless the client has chosen such a
+    /// mechanism.
     pub(super) fn token_frame_bytes(&self) -> Option<usize> {
-        self.session.chosen().filter(|chosen| chosen.name() == OAUTHBEARER)?;
+        self.session.chosen().filter(|chosen| [OAUTHBEARER, GSSAPI].contains(&chosen.name()))?;
         Some(self.later.frame_bytes.min(self.frame_bytes).min(TOKEN_BYTES_MAX))
     }
 
@@ -83,6 +84,7 @@ pub(crate) enum LoginFailure {
     Mechanism(String),
     /// The client's message was refused.
     Refused(&'static str, LoginRefusal),
+    Ticket(TicketRefusal),
 }
 
 impl std::fmt::Display for LoginFailure {
@@ -95,6 +97,7 @@ impl std::fmt::Display for LoginFailure {
                 )
             }
             LoginFailure::Refused(mechanism, refusal) => write!(f, "{mechanism}: {refusal}"),
+            LoginFailure::Ticket(refusal) => write!(f, "{GSSAPI}: {refusal}"),
         }
     }
 }
@@ -118,6 +121,7 @@ impl<E: Env> ClientConnection<E> {
                 false => Ok(Some(frame)),
             };
         }
+        let chosen = login.session.chosen();
         self.settle().await?;
         // Boxed, because a login is large and would be part of every connection's future.
         let answered = Box::pin(self.answer_login(frame)).await;
@@ -127,7 +131,14 @@ impl<E: Env> ClientConnection<E> {
             self.node.env.sleep(Duration::from_millis(delay.into())).await;
         }
         let (answer, failure) = answered?;
-        self.socket.outgoing.push(answer.chunks, answer.length);
+        let is_silent = match &failure {
+            Some(LoginFailure::Ticket(refusal)) => refusal.is_temporary(),
+            // In the oldest SASL protocol, the last token of GSSAPI has no response.
+            _ => answer.length == 0 && chosen.is_some_and(|chosen| chosen.name() == GSSAPI),
+        };
+        if !is_silent {
+            self.socket.outgoing.push(answer.chunks, answer.length);
+        }
         self.active_at = self.node.env.now();
         failure.map_or(Ok(None), |failure| Err(ConnectionEnd::LoginFailed(failure)))
     }
@@ -200,6 +211,7 @@ impl<E: Env> ClientConnection<E> {
                     LoginFailure::Refused(mechanism, _) => {
                         format!("{message} with SASL mechanism {mechanism}")
                     }
+                    LoginFailure::Ticket(_) => format!("{message} with SASL mechanism {GSSAPI}"),
                     LoginFailure::Mechanism(_) => message.to_owned(),
                 };
                 let response = SaslAuthenticateResponse {
@@ -232,7 +244,8 @@ impl<E: Env> ClientConnection<E> {
                 *limits = login.later;
                 Ok((message.into(), session))
             }
-            Err(refusal) => Err(LoginFailure::Refused(mechanism, refusal)),
+            Err(SaslRefusal::Login(refusal)) => Err(LoginFailure::Refused(mechanism, refusal)),
+            Err(SaslRefusal::Ticket(refusal)) => Err(LoginFailure::Ticket(refusal)),
         }
     }
 }

@@ -65,6 +65,7 @@ pub(super) fn read(flags: &ScriptFlags) -> ScriptOutcome<ScriptProperties> {
         );
         properties.set("sasl.jaas.config", &login);
     }
+    translate_kerberos(&mut properties);
     translate_tls(&mut properties)?;
     let wait_ms = (flags.get::<f64>("m")?.unwrap_or(5.0) * 1000.0) as u32;
     properties.set("default.api.timeout.ms", &wait_ms.to_string());
@@ -73,6 +74,20 @@ pub(super) fn read(flags: &ScriptFlags) -> ScriptOutcome<ScriptProperties> {
     properties.set_default("allow.auto.create.topics", "false");
     properties.set_default("partition.assignment.strategy", "range,roundrobin");
     Ok(properties)
+}
+
+/// librdkafka's default mechanism is GSSAPI. Without a keytab, it takes the tickets of `kinit`.
+fn translate_kerberos(properties: &mut ScriptProperties) {
+    let principal = properties.0.remove("sasl.kerberos.principal");
+    if let Some(keytab) = properties.0.remove("sasl.kerberos.keytab") {
+        let login = format!(
+            "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab={} principal={};",
+            quoted(&keytab),
+            quoted(principal.as_deref().unwrap_or("kafkaclient"))
+        );
+        properties.set_default("sasl.jaas.config", &login);
+    }
+    properties.set_default("sasl.kerberos.service.name", "kafka");
 }
 
 fn file(flags: &ScriptFlags) -> ScriptOutcome<Option<String>> {
