@@ -174,7 +174,9 @@ def check_tickets(folder, kdc, service_keytab, ann):
         assert f"as {bob} to kafka/localhost@{REALM}" in ottla(f"topic list -b {local(address)} --command-config {stranger}", code=4)
         own = client_file(folder / "ann", sasl_jaas_config=login_module("ann", ann))
         rules = "listener.name.sasl_plaintext.sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](.*[.]TEST)s/@.*//"
-        ottla(f"config set --broker 1 {rules} -b {local(address)} --command-config {own}")
+        lockout = rules.replace(".*[.]TEST", "bob@.*")
+        assert "nodes log in to each other here" in ottla(f"config set --broker 1 {lockout} -b {local(address)} --command-config {own}", code=1)
+        ottla(f"config set --broker 1 {rules},DEFAULT -b {local(address)} --command-config {own}")
         until("the new rule admits the other realm", lambda: attempt(f"topic list -b {local(address)} --command-config {stranger}").returncode == 0)
 
         # The next ticket has the new key at once. An old ticket stays valid, also while the KDC is away.
@@ -235,11 +237,31 @@ def check_cluster(folder, kdc, ann):
                 sent += (lines := [f"{len(sent) + index}\n" for index in range(100)])
                 ottla(f"produce load {flags}", "".join(lines))
             kdc.admin(f"ktadd -k {keytab} -e {TYPES[1]}:normal node/localhost")
+        check_late_keytab(folder, kdc, local(brokers))
         assert sorted(ottla(f"consume load --from-beginning --exit {flags}").splitlines(keepends=True)) == sorted(sent)
         ottla(f"cluster health {flags}")
         complaints = [line for node in nodes for line in node.log if "left the in-sync" in line or "ERROR" in line]
         assert not complaints, complaints
     print(f"three nodes take {len(sent)} records in {time.monotonic() - began:.0f} s, with tickets of 3 s and a new key")
+
+
+def check_late_keytab(folder, kdc, brokers):
+    """The key of a running consumer changes at the KDC. It must wait for its keytab, and not lock its principal meanwhile."""
+    keytab, newer = kdc.add("ann/late", options="-maxlife 2sec"), folder / "newer.keytab"
+    own = client_file(folder / "late", sasl_kerberos_service_name="node", sasl_jaas_config=login_module("ann/late", keytab))
+    flags = f"-b {brokers} --command-config {own}"
+    ottla(f"produce late {flags}", "first\n")
+    line = [os.environ["OTTLA"], *f"consume late -g late --from-beginning -n 2 {flags}".split()]
+    with subprocess.Popen(["timeout", str(LIMIT_SECONDS), *line], stdout=subprocess.PIPE, text=True) as consumer:
+        assert consumer.stdout.readline() == "first\n"
+        kdc.admin(f"ktadd -k {newer} -e {TYPES[1]}:normal ann/late")
+        assert kdc.line("PREAUTH_FAILED: ann/late")
+        since = len(kdc.log)
+        until("the nodes' tickets expire twice", lambda: sum("AS_REQ" in line and "ISSUE" in line for line in kdc.log[since:]) > 12)
+        newer.replace(keytab)
+        ottla(f"produce late {flags}", "second\n")
+        assert consumer.stdout.read() == "second\n"
+    assert sum("PREAUTH_FAILED: ann/late" in line for line in kdc.log) == 1
 
 
 @contextlib.contextmanager

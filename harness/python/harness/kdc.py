@@ -40,8 +40,12 @@ class KdcNode(Node):
 
     def start(self) -> Self:
         self.launch()
-        until("the KDC listens", lambda: socket.create_connection(("127.0.0.1", self.port)).close() is None)
+        until("the KDC listens", self.is_listening)
         return self
+
+    def is_listening(self) -> bool:
+        with socket.create_connection(("127.0.0.1", self.port)):
+            return True
 
     def run(self, *words: str) -> None:
         done = subprocess.run(words, env=os.environ | self.variables, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)

@@ -59,7 +59,7 @@ pub use log_output::LogOutput;
 pub use net::{LISTEN_BACKLOG, OsListener, OsReader, OsStream, OsWriter, UnsentLimiter};
 pub use output::output_closed;
 pub use panic::end_process_on_panic;
-pub use process::{OsProcess, end_with_parent};
+pub use process::{OsProcess, end_with_parent, user_id};
 pub use processors::{on_all_processors, processors};
 pub use signals::{ShutdownSignals, Signal, shutdown_signal};
 pub use surroundings::{Mount, Sibling, default_gateways, mount_points, mounts};

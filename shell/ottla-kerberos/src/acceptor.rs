@@ -11,7 +11,7 @@ use picky_krb::data_types::{
 use picky_krb::messages::{ApRep, ApRepInner};
 
 use crate::crypto::{EncryptionType, Key, KeyUsage, RandomBytes, unsupported_type};
-use crate::keytab::PrincipalKeys;
+use crate::keytab::{CURRENT_KEYTAB, PrincipalKeys};
 use crate::messages::{
     self, MUTUAL_REQUIRED, VERSION, bits_of, decode, decrypt, integer, key_of, ms_of, number_of,
     principal_of,
@@ -198,9 +198,9 @@ impl TicketChecks<'_> {
             let version = ticket.enc_part.kvno.0.as_ref().map_or(0, |version| number_of(version));
             let newest = self.keys.newest_version();
             let advice = if version < newest.into() {
-                "the client needs a new ticket, or the keytab must keep the old keys until their tickets have expired"
+                "the client needs a new ticket, or the keytab must keep the old keys until their tickets have expired; if the principal was created again, write a new keytab"
             } else {
-                "write the KDC's current keys to the keytab, with `ktadd -norandkey`"
+                CURRENT_KEYTAB
             };
             let reason = format!(
                 "no key of the keytab opens the ticket for {service}, which has key version {version} and the type {of}; the keytab's newest version is {newest}; {advice}"
@@ -212,7 +212,7 @@ impl TicketChecks<'_> {
         };
         Ok(decode::<EncTicketPart>(&plain)
             .ok_or_else(|| {
-                lasting("the ticket is malformed, or its client's name is not in ASCII")
+                lasting("the ticket is malformed, or its client's name is not in ASCII; such a user needs another principal")
             })?
             .0)
     }

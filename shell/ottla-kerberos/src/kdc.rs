@@ -21,7 +21,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::crypto::{EncryptionType, Key, KeyUsage, unsupported_type};
-use crate::keytab::PrincipalKeys;
+use crate::keytab::{CURRENT_KEYTAB, PrincipalKeys};
 use crate::messages::{
     self, AuthenticatorParts, Credential, VERSION, decode, decrypt, encode, integer, key_of, ms_of,
     number_of, principal_of,
@@ -218,13 +218,7 @@ impl<E: Env> KdcClient<'_, E> {
     }
 
     async fn exchange(&self, realm: &str, request: &[u8]) -> Result<KdcReply, TicketError> {
-        let kdcs = self.realms.kdcs(realm);
-        if kdcs.is_empty() {
-            return Err(TicketError::Refused(format!(
-                "{} names no KDC of the realm {realm}, and Ottla does not ask DNS for it; add `kdc = HOST` for that realm in [realms]",
-                self.realms.source
-            )));
-        }
+        let kdcs = self.realms.kdcs(realm).map_err(TicketError::Refused)?;
         let mut faults = Vec::new();
         for _ in &kdcs {
             // The index moves on before the wait. The caller may give up earlier, and its next attempt must ask another KDC.
@@ -322,6 +316,9 @@ impl KdcError {
                     "the KDC refuses this machine's time, which is {seconds} s from its own; synchronize the clocks"
                 )
             }
+            60 => format!(
+                "the KDC refuses {client} a ticket for {service}; if the service has +requires_preauth, the client needs it too"
+            ),
             code => format!(
                 "the KDC refuses {client} a ticket for {service}, with the Kerberos error {code}; its log has the cause"
             ),
@@ -383,10 +380,8 @@ fn invalid_reply() -> TicketError {
     TicketError::Unavailable("the KDC's reply does not belong to the request".to_owned())
 }
 
-fn outdated_keys(client: &Principal) -> String {
-    format!(
-        "the keytab's key of {client} is not the KDC's; write the current keys to the keytab, with `ktadd -norandkey`"
-    )
+pub(crate) fn outdated_keys(client: &Principal) -> String {
+    format!("the keytab's key of {client} is not the KDC's; {CURRENT_KEYTAB}")
 }
 
 const PREAUTH_REQUIRED: i64 = 25;

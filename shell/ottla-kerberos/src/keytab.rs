@@ -128,4 +128,5 @@ fn parse_entry(mut fields: StoredFields<'_>) -> Option<KeytabEntry> {
     Some(KeytabEntry { principal: Principal { components, realm }, version, key })
 }
 
+pub(crate) const CURRENT_KEYTAB: &str = "copy the keytab of the last ktadd here, or write one at the KDC with `kadmin.local ktadd -norandkey`";
 const KEYTAB_BYTES_MAX: u64 = 16 << 20;

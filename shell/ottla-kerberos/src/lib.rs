@@ -1,6 +1,6 @@
 //! SASL GSSAPI (RFC 4752) with Kerberos 5 (RFC 4120, RFC 4121), as Kafka's clients and brokers speak it (ADR 73).
 //!
-//! A [`KerberosService`] accepts tickets with a keytab, and never asks a KDC. A [`KerberosLogin`] gets tickets and presents them.
+//! A [`ServicePrincipal`] accepts tickets with a keytab, and never asks a KDC. A [`KerberosLogin`] gets tickets and presents them.
 //! Neither offers a security layer, and no message or `Debug` shows a key or a ticket.
 //!
 //! Modules are listed lowest first: each uses only those above it.
@@ -29,7 +29,7 @@ pub use initiator::{InitiatorStep, TicketInitiator};
 pub use kdc::TicketError;
 pub use login::{KerberosLogin, LoginStart};
 pub use replays::ReplayCache;
-pub use service::{KerberosService, ServiceSettings};
+pub use service::{ServicePrincipal, ServiceSettings};
 
 /// The name of the SASL mechanism.
 pub const GSSAPI: &str = "GSSAPI";

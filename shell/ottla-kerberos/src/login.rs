@@ -13,7 +13,7 @@ use ottla_sasl::jaas::LoginModule;
 use parking_lot::Mutex;
 
 use crate::initiator::TicketInitiator;
-use crate::kdc::{KdcClient, TicketError, microseconds};
+use crate::kdc::{KdcClient, TicketError, microseconds, outdated_keys};
 use crate::keytab::{PrincipalKeys, file_path, keytab_of};
 use crate::messages::Credential;
 use crate::principal::Principal;
@@ -61,9 +61,18 @@ struct HeldTickets {
     tickets: BTreeMap<(Principal, Principal), Credential>,
     /// The hosts that have refused a ticket. Their next login asks the KDC for a new one.
     refusing_hosts: BTreeSet<String>,
-    /// The KDC's last refusal for each host, and until when it is repeated. Nodes retry many times in a second, which could lock their
-    /// principal at the KDC.
+    /// The KDC's last refusal for each host, and until when it is repeated. Nodes retry many times in a second.
     failures: BTreeMap<String, (TicketError, MonoTime)>,
+    refused_keys: Option<RefusedKeys>,
+    has_had_ticket: bool,
+}
+
+/// A keytab may arrive some time after its key has changed at the KDC. Each attempt with the old key counts as a wrong password, and a few
+/// lock the principal for all its users. So those keys are sent again only after a growing pause, in case the KDC was a replica that lagged.
+struct RefusedKeys {
+    keys: PrincipalKeys,
+    pause: Duration,
+    until: MonoTime,
 }
 
 /// The first token of a login.
@@ -95,8 +104,17 @@ impl KerberosLogin {
             |name| module.option(name).is_some_and(|word| word.eq_ignore_ascii_case("true"));
         let source = match (keytab_of(module), client) {
             (Some(path), Some(client)) => {
-                PrincipalKeys::read(disk, &path, &client)?;
-                KeySource::Keytab { path, client }
+                let usable = PrincipalKeys::read(disk, &path, &client)
+                    .and_then(|_| realms.kdcs(&client.realm));
+                match usable {
+                    Ok(_) => KeySource::Keytab { path, client },
+                    // One file may serve both a program with a keytab and a person with `kinit`.
+                    Err(_) if is_on("useTicketCache") => KeySource::Cache {
+                        path: cache_path(module, &realms)?,
+                        client: Some(client),
+                    },
+                    Err(fault) => return Err(fault),
+                }
             }
             (keytab, _) if (keytab.is_some() || is_on("useKeyTab")) && !is_on("useTicketCache") => {
                 return Err(
@@ -205,9 +223,17 @@ impl KerberosLogin {
         }
         let outcome = Box::pin(self.ask(env, names, cache)).await;
         let mut held = self.0.held.lock();
+        let outcome = outcome.map_err(|error| match error {
+            // These settings have worked, so a new keytab or a change at the KDC may follow. That must not end the program.
+            TicketError::Refused(reason) if held.has_had_ticket && cache.is_none() => {
+                TicketError::Unavailable(reason)
+            }
+            other => other,
+        });
         held.failures.retain(|_, (_, until)| env.now() < *until);
         match &outcome {
             Ok(credential) => {
+                held.has_had_ticket = true;
                 held.refusing_hosts.remove(host);
                 held.add(names, credential, env.wall_ms());
             }
@@ -263,9 +289,29 @@ impl KerberosLogin {
         // The keytab was valid at the start, so it is probably being replaced.
         let keys =
             keys.unwrap_or_else(|_| Err(STOPPING.to_owned())).map_err(TicketError::Unavailable)?;
-        let ticket = kdc.first_ticket(client, &keys).await?;
+        let ticket = self.first_ticket(&kdc, client, keys).await?;
         self.0.held.lock().add((client, &granting), &ticket, env.wall_ms());
         kdc.service_ticket(ticket, service).await
+    }
+
+    async fn first_ticket<E: Env>(
+        &self,
+        kdc: &KdcClient<'_, E>,
+        client: &Principal,
+        keys: PrincipalKeys,
+    ) -> Result<Credential, TicketError> {
+        let outdated = TicketError::Refused(outdated_keys(client));
+        let pause = match &self.0.held.lock().refused_keys {
+            Some(last) if last.keys == keys && kdc.env.now() < last.until => return Err(outdated),
+            Some(last) if last.keys == keys => (last.pause * 4).min(KEY_PAUSE_MAX),
+            _ => KEY_PAUSE_MIN,
+        };
+        let outcome = kdc.first_ticket(client, &keys).await;
+        if outcome.as_ref().err() == Some(&outdated) {
+            self.0.held.lock().refused_keys =
+                Some(RefusedKeys { keys, pause, until: kdc.env.now() + pause });
+        }
+        outcome
     }
 }
 
@@ -292,7 +338,7 @@ fn cache_path(module: &LoginModule, realms: &RealmSettings) -> Result<PathBuf, S
         .or(variable.as_deref())
         .or(realms.default_cache())
         .unwrap_or("/tmp/krb5cc_%{uid}");
-    let user_id = rustix::process::getuid().as_raw().to_string();
+    let user_id = ottla_env::os::user_id().to_string();
     let name =
         name.replace("%{uid}", &user_id).replace("%{euid}", &user_id).replace("%{TEMP}", "/tmp");
     match name.split_once(':') {
@@ -352,5 +398,7 @@ impl fmt::Debug for KerberosLogin {
 
 const STOPPING: &str = "the process is stopping";
 const FAILURE_PAUSE: Duration = Duration::from_secs(2);
+const KEY_PAUSE_MIN: Duration = Duration::from_secs(60);
+const KEY_PAUSE_MAX: Duration = Duration::from_secs(3600);
 const GRANTING_MARGIN_MS: i64 = 600_000;
 const CACHE_BYTES_MAX: u64 = 64 << 20;

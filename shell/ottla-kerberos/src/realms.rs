@@ -145,8 +145,8 @@ impl RealmSettings {
         })
     }
 
-    /// Hosts and ports.
-    pub(crate) fn kdcs(&self, realm: &str) -> Vec<(String, u16)> {
+    /// Hosts and ports. There is at least one.
+    pub(crate) fn kdcs(&self, realm: &str) -> Result<Vec<(String, u16)>, String> {
         let values = self.values.get(&format!("realms/{realm}/kdc")).into_iter().flatten();
         let words = values.flat_map(|value| {
             value.split([' ', '\t', ',']).take_while(|word| !word.starts_with(['#', ';']))
@@ -161,7 +161,15 @@ impl RealmSettings {
                 .unwrap_or((word, 88));
             (host.trim_matches(['[', ']']).to_owned(), port)
         };
-        words.filter(|word| !word.is_empty() && !word.contains("://")).map(kdc).collect()
+        let kdcs =
+            Vec::from_iter(words.filter(|word| !word.is_empty() && !word.contains("://")).map(kdc));
+        if kdcs.is_empty() {
+            return Err(format!(
+                "{} names no KDC of the realm {realm}, and Ottla does not ask DNS for it; add `kdc = HOST` for that realm in [realms]",
+                self.source
+            ));
+        }
+        Ok(kdcs)
     }
 
     /// The realm of the host's name, or else of the nearest domain above it.
@@ -211,8 +219,11 @@ mod tests {
             (settings.default_realm(), settings.clock_skew_ms()),
             (Some("A.COM"), Ok(120_000))
         );
-        assert_eq!(settings.kdcs("A.COM"), [("one".to_owned(), 88), ("two".to_owned(), 750)]);
-        assert_eq!(settings.kdcs("B"), [("::1".to_owned(), 89), ("::2".to_owned(), 88)]);
+        assert_eq!(
+            settings.kdcs("A.COM").unwrap(),
+            [("one".to_owned(), 88), ("two".to_owned(), 750)]
+        );
+        assert_eq!(settings.kdcs("B").unwrap(), [("::1".to_owned(), 89), ("::2".to_owned(), 88)]);
         let realms =
             ["x.y.b.com", "only.b.com", "b.com", "ab.com"].map(|host| settings.realm_of_host(host));
         assert_eq!(realms, [Some("B"), Some("A.COM"), None, None]);

@@ -7,6 +7,7 @@ use crate::principal::Principal;
 /// The first rule that applies decides.
 pub(crate) struct NameRules {
     rules: Vec<NameRule>,
+    text: String,
     default_realm: String,
 }
 
@@ -40,13 +41,20 @@ impl NameRules {
         let rule = |text: &str| {
             parse_rule(text).map_err(|fault| format!("{RULES_KEY}: {text:?}: {fault}"))
         };
-        let rules = list
+        let rules: Vec<NameRule> = list
             .split(',')
             .map(str::trim)
             .filter(|text| !text.is_empty())
             .map(rule)
             .collect::<Result<_, _>>()?;
-        Ok(NameRules { rules, default_realm: default_realm.to_owned() })
+        if rules.is_empty() {
+            return Err(format!("{RULES_KEY} has no rule, so nobody could log in; write DEFAULT"));
+        }
+        Ok(NameRules {
+            rules,
+            text: list.trim().to_owned(),
+            default_realm: default_realm.to_owned(),
+        })
     }
 
     /// A rule that fails ends the search, because a later one may name another user.
@@ -81,11 +89,18 @@ impl NameRules {
                 index + 1
             ));
         }
+        // The advice keeps the present rules, and gives the new realm other names. Its `kafka` must not become this realm's super user.
         let count = principal.components.len();
-        let realm = principal.realm.escape_debug().to_string().replace('.', "[.]");
+        let realm = principal.realm.escape_debug().to_string();
+        let suffix = if principal.realm == self.default_realm {
+            String::new()
+        } else {
+            format!("-{}", realm.to_lowercase())
+        };
         Err(format!(
-            "no rule maps {principal} to a user, and DEFAULT takes only the realm {}; to admit its realm, add RULE:[{count}:$1@$0](.*@{realm})s/@.*// to {RULES_KEY}",
-            self.default_realm
+            "no rule maps {principal} to a user; to admit such principals of its realm, set {RULES_KEY} to {},RULE:[{count}:$1@$0](.*@{})s/@.*/{suffix}/",
+            self.text,
+            realm.replace('.', "[.]")
         ))
     }
 }
@@ -193,16 +208,15 @@ mod tests {
     }
 
     #[test]
-    fn the_advised_rule_admits_only_that_realm() {
-        let principal = |name| Principal::parse(name, None).unwrap();
-        let advice = NameRules::parse("DEFAULT", "A")
-            .unwrap()
-            .user_of(&principal("bob/x@B.COM"))
-            .unwrap_err();
-        let rules =
-            NameRules::parse(advice.split(' ').find(|word| word.starts_with("RULE")).unwrap(), "A")
-                .unwrap();
-        assert_eq!(rules.user_of(&principal("bob/x@B.COM")).as_deref(), Ok("bob"));
-        assert!(rules.user_of(&principal("bob/x@BXCOM")).is_err());
+    fn the_advised_rules_add_only_that_realm_and_keep_its_users_apart() {
+        let user = |rules: &str, name| {
+            NameRules::parse(rules, "A")?.user_of(&Principal::parse(name, None)?)
+        };
+        let advice = user("DEFAULT", "kafka/x@B.COM").unwrap_err();
+        let rules = advice.rsplit(' ').next().unwrap();
+        assert_eq!(user(rules, "kafka/x@B.COM").as_deref(), Ok("kafka-b.com"));
+        assert_eq!(user(rules, "kafka/x@A").as_deref(), Ok("kafka"));
+        assert!(user(rules, "kafka/x@BXCOM").is_err());
+        assert!(NameRules::parse(" ", "A").is_err());
     }
 }

@@ -15,7 +15,7 @@ use crate::realms::RealmSettings;
 use crate::replays::ReplayCache;
 use crate::rules::NameRules;
 
-pub struct KerberosService {
+pub struct ServicePrincipal {
     settings: ServiceSettings,
     rules: NameRules,
     keys: Mutex<Arc<PrincipalKeys>>,
@@ -57,15 +57,15 @@ impl ServiceSettings {
     }
 }
 
-impl KerberosService {
+impl ServicePrincipal {
     /// Waits for the disk.
     ///
     /// # Errors
     /// If a rule is invalid, or the keytab has no usable key for the principal.
-    pub fn open(disk: &impl Disk, settings: ServiceSettings) -> Result<KerberosService, String> {
+    pub fn open(disk: &impl Disk, settings: ServiceSettings) -> Result<ServicePrincipal, String> {
         let rules = NameRules::parse(&settings.rules, &settings.default_realm)?;
         let keys = PrincipalKeys::read(disk, &settings.keytab, &settings.principal)?;
-        Ok(KerberosService {
+        Ok(ServicePrincipal {
             settings,
             rules,
             keys: Mutex::new(Arc::new(keys)),
@@ -75,6 +75,12 @@ impl KerberosService {
 
     pub fn settings(&self) -> &ServiceSettings {
         &self.settings
+    }
+
+    /// # Errors
+    /// If the rules give this principal no user, so that nodes could not log in with it.
+    pub fn check_own_user(&self) -> Result<(), String> {
+        self.rules.user_of(&self.settings.principal).map(drop)
     }
 
     /// Reads the keytab again, and waits for the disk. Returns whether the keys have changed.

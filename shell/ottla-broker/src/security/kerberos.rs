@@ -6,14 +6,14 @@ use std::sync::Arc;
 use ottla_config::{Layers, secured};
 use ottla_env::{Disk, Env};
 use ottla_kerberos::{
-    AcceptorStep, GSSAPI, KerberosService, ReplayCache, ServiceSettings, TicketRefusal,
+    AcceptorStep, GSSAPI, ReplayCache, ServicePrincipal, ServiceSettings, TicketRefusal,
 };
 use ottla_sasl::jaas::{self, LoginModule};
 use parking_lot::Mutex;
 
 #[derive(Default)]
 pub(crate) struct KerberosListeners {
-    services: Mutex<BTreeMap<String, Arc<KerberosService>>>,
+    services: Mutex<BTreeMap<String, Arc<ServicePrincipal>>>,
     /// Two listeners may have one principal, so a token must not count once for each.
     replays: Mutex<ReplayCache>,
 }
@@ -41,7 +41,7 @@ impl KerberosListeners {
         let has_changed = match self.service(listener) {
             Some(service) if *service.settings() == settings => service.reload(disk)?,
             _ => {
-                let service = Arc::new(KerberosService::open(disk, settings)?);
+                let service = Arc::new(ServicePrincipal::open(disk, settings)?);
                 self.services.lock().insert(listener.to_owned(), service).is_some()
             }
         };
@@ -53,18 +53,24 @@ impl KerberosListeners {
         Ok(())
     }
 
-    fn service(&self, listener: &str) -> Option<Arc<KerberosService>> {
+    fn service(&self, listener: &str) -> Option<Arc<ServicePrincipal>> {
         self.services.lock().get(listener).cloned()
     }
 }
 
-/// Like [`KerberosListeners::load`], but it changes nothing.
+/// Like [`KerberosListeners::load`], but it changes nothing. `has_nodes` says that nodes log in at this listener by Kerberos. Rules that
+/// shut them out are refused, because the cluster could then not even take the change back.
 pub(super) fn try_settings(
     disk: &impl Disk,
     layers: &Layers,
     listener: &str,
+    has_nodes: bool,
 ) -> Result<(), String> {
-    KerberosService::open(disk, service_settings(disk, layers, listener)?).map(drop)
+    let service = ServicePrincipal::open(disk, service_settings(disk, layers, listener)?)?;
+    match service.check_own_user() {
+        Err(fault) if has_nodes => Err(format!("nodes log in to each other here, but {fault}")),
+        _ => Ok(()),
+    }
 }
 
 /// Whether the listener has a login module of Kerberos.

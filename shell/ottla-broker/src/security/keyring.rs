@@ -116,6 +116,17 @@ impl Keyring {
             warned: Mutex::default(),
         };
         let mut faults = keyring.load(env, &config.layers);
+        if faults.is_empty() && config.has_peers() {
+            for name in keyring.kerberos_listeners(&config.layers) {
+                let tried = kerberos::try_settings(
+                    env.disk(),
+                    &config.layers,
+                    name,
+                    keyring.has_kerberos_nodes(name),
+                );
+                faults.extend(tried.err().map(|fault| format!("listener {name}: {fault}")));
+            }
+        }
         faults.extend(super::node_users::check_client_ids(config, &keyring).err());
         for (name, issuer) in keyring.offered_issuers(&config.layers) {
             if issuer.as_ref().is_ok_and(TokenIssuer::is_unsecured) {
@@ -207,6 +218,12 @@ impl Keyring {
             .collect()
     }
 
+    fn has_kerberos_nodes(&self, listener: &str) -> bool {
+        let has_kerberos =
+            |own: &OwnLogin<'_>| matches!(own.security.token, Some(TokenLogin::Kerberos(_)));
+        self.own_logins().iter().any(|own| own.listener.name == listener && has_kerberos(own))
+    }
+
     /// Tries other settings on the listeners that they affect, and changes nothing. Waits for the disk.
     ///
     /// # Errors
@@ -237,7 +254,8 @@ impl Keyring {
             issuer.as_ref().map_err(|text| fault(name, text))?;
         }
         for name in self.kerberos_listeners(layers).into_iter().filter(|name| affects(name)) {
-            kerberos::try_settings(env.disk(), layers, name).map_err(|text| fault(name, &text))?;
+            kerberos::try_settings(env.disk(), layers, name, self.has_kerberos_nodes(name))
+                .map_err(|text| fault(name, &text))?;
         }
         Ok(())
     }

@@ -103,3 +103,8 @@ const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 fn is_child_of(parent: u32) -> bool {
     getppid().and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok()) == Some(parent)
 }
+
+/// The real user id of this process.
+pub fn user_id() -> u32 {
+    rustix::process::getuid().as_raw()
+}
