@@ -99,7 +99,10 @@ fn invalid_listeners_are_rejected() {
         ("advertised.listeners=OTHER://kafka:9092", "has no entry with this name"),
         ("listener.security.protocol.map=PLAINTEXT:ROT13", "is not NAME:PROTOCOL"),
         ("inter.broker.listener.name=NOPE", "NOPE is not one of the listeners"),
-        ("listeners=SASL_PLAINTEXT://:9092", "which this version does not support"),
+        (
+            "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=NTLM",
+            "which this version does not support",
+        ),
         ("controller.listener.names=PLAINTEXT", "add one for clients"),
     ];
     for (text, expected) in expectations {
