@@ -6,7 +6,7 @@
 # packaging/build/image.py makes the files. The settings below repeat its `variants`, and `packaging/check image` compares them.
 
 # Debian 12 with Rust and a C compiler.
-ARG BASE=docker.io/library/rust:1.95-slim-bookworm
+ARG BASE=docker.io/library/rust:1.100-slim-bookworm
 
 FROM ${BASE} AS build
 RUN apt-get update -qq && apt-get install -qq --yes --no-install-recommends python3

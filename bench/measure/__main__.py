@@ -3,7 +3,7 @@
 usage: python3 bench/measure [--quick] [--cells a,b] [--minutes M] [--out FILE.json] ...
        python3 bench/measure render FILE.json...    rewrites the figures in docs/benchmarks
 
-Needs Linux, Python 3.11, a JDK 17, Node.js, Cargo, a C compiler, and 20 GB of disk space. Uses only the loopback interface,
+Needs Linux, Python 3.14, a JDK 25, Node.js, Cargo, a C compiler, and 20 GB of disk space. Uses only the loopback interface,
 and for the cells `cut` and `follower_cut` network namespaces of its own, which need root. `follower_slow` needs strace.
 """
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Logs in by Kerberos, with MIT's KDC: real clients, bad tickets, a cluster whose tickets expire, and Apache Kafka as the server.
 
-usage: /usr/bin/python3 conformance/kerberos/run.py BINARY [--kafka VERSION] [--cpu]
+usage: conformance/kerberos/run BINARY [--kafka VERSION] [--cpu]
 
-It needs Java, and Debian's krb5-kdc, krb5-admin-server, krb5-user, kcat, libsasl2-modules-gssapi-mit and python3-gssapi.
+It needs Java, and Debian's krb5-kdc, krb5-admin-server, krb5-user, kcat, libsasl2-modules-gssapi-mit and libkrb5-dev.
 --kafka adds `ottla mirror` from a Kafka that has only GSSAPI. With it, --cpu measures a login on both, and checks nothing else.
 """
 
@@ -19,8 +19,6 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parents[1] / "harness" / "python"))
-# Debian's Python has the GSS-API, and the clients' environment has kafka-python.
-sys.path.extend(map(str, (HERE.parent / "python/.venv/lib").glob("*/site-packages")))
 
 import gssapi
 from harness.commands import COORDINATORS, QUIET, SMALL, attempt, cluster, ottla

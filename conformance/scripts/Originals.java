@@ -4,9 +4,6 @@ import java.io.ByteArrayOutputStream;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
-import java.security.Permission;
-import java.security.Policy;
-import java.security.ProtectionDomain;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.List;
@@ -15,17 +12,20 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
+import java.util.logging.Level;
+import java.util.logging.Logger;
 import org.apache.kafka.common.utils.internals.Exit;
 
 /**
- * Runs many calls of Kafka's tools in one JVM, for suite.py. Needs Java 17.
+ * Runs many calls of Kafka's tools in one JVM, for suite.py. Needs Java 25.
  *
  * <p>A line of input holds class, standard input and arguments. A line of output holds exit code, standard output and
  * standard error. Commas separate the fields, and texts are in base64.
  */
-@SuppressWarnings("removal")
 public class Originals {
     private static final BlockingQueue<Integer> EXITS = new LinkedBlockingQueue<>();
+    // Runtime.exit reports its status here before it does anything else.
+    private static final Logger RUNTIME = Logger.getLogger("java.lang.Runtime");
 
     public static void main(String[] unused) throws Exception {
         var calls = new BufferedReader(new InputStreamReader(System.in));
@@ -36,22 +36,11 @@ public class Originals {
         System.setErr(new PrintStream(err, true, StandardCharsets.UTF_8));
         List<Runnable> hooks = new CopyOnWriteArrayList<>();
         Exit.setShutdownHookAdder((name, hook) -> hooks.add(hook));
-        Policy.setPolicy(new Policy() {
-            @Override
-            public boolean implies(ProtectionDomain domain, Permission permission) {
-                return true;
-            }
-        });
-        System.setSecurityManager(new SecurityManager() {
-            @Override
-            public void checkPermission(Permission permission) {}
-
-            // An exception would run the tool's catch blocks, which a real exit does not.
-            @Override
-            public void checkExit(int code) {
-                EXITS.add(code);
-                while (true) LockSupport.park();
-            }
+        RUNTIME.setLevel(Level.FINE);
+        // The calling thread stops for good. An exception would run the tool's catch blocks, which a real exit does not.
+        RUNTIME.setFilter(record -> {
+            EXITS.add(Integer.valueOf(record.getMessage().replaceFirst(".*status: ", "")));
+            while (true) LockSupport.park();
         });
         for (String line; (line = calls.readLine()) != null; ) {
             var fields = Arrays.stream(line.split(",", -1))

@@ -1,7 +1,7 @@
 // Seeded chance, and the loop that runs a generator at a rate.
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
-import rand from 'pure-rand'
+import { uniformInt } from 'pure-rand/distribution/uniformInt'
+import { xoroshiro128plus } from 'pure-rand/generator/xoroshiro128plus'
 import { isStopping } from './lifetime.js'
 import { settings } from './settings.js'
 
@@ -9,9 +9,9 @@ const TICK_MS = 100
 
 /** @param {number} seed */
 export function chance(seed) {
-  const source = rand.xoroshiro128plus(seed)
+  const source = xoroshiro128plus(seed)
   /** From `least` to `most`, both included. @param {number} least @param {number} most */
-  const int = (least, most) => rand.unsafeUniformIntDistribution(least, most, source)
+  const int = (least, most) => uniformInt(source, least, most)
   return {
     int,
     /** @param {number} n */
@@ -20,9 +20,6 @@ export function chance(seed) {
     pick: items => items[int(0, items.length - 1)],
   }
 }
-
-/** Whether Node.js was started with this module. @param {ImportMeta} meta */
-export const isMain = meta => process.argv[1] === fileURLToPath(meta.url)
 
 /**
  * Sends RATE events a second. It waits for each send, so a slow cluster slows it down and no queue grows.

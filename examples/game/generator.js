@@ -1,5 +1,5 @@
 // Plays bots that wander about and chat. A higher rate opens more rooms.
-import { atRate, chance, isMain } from '../frame/generate.js'
+import { atRate, chance } from '../frame/generate.js'
 import { openSender } from '../frame/sender.js'
 import { settings } from '../frame/settings.js'
 import { actions, chat } from './topics.js'
@@ -40,7 +40,7 @@ export function bots(seed, roomCount) {
   return { next }
 }
 
-if (isMain(import.meta)) {
+if (import.meta.main) {
   const { seed, rate } = settings()
   await atRate(bots(seed, Math.ceil(rate / EVENTS_A_SECOND_IN_A_ROOM)).next, await openSender())
 }

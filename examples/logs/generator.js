@@ -5,7 +5,7 @@ import { appendFile, rename } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { atRate, chance, isMain } from '../frame/generate.js'
+import { atRate, chance } from '../frame/generate.js'
 import { persist } from '../frame/lifetime.js'
 import { settings } from '../frame/settings.js'
 
@@ -101,4 +101,4 @@ export function writer(rotateBytes) {
   }
 }
 
-if (isMain(import.meta)) await atRate(machines(settings().seed).next, writer(64 << 20))
+if (import.meta.main) await atRate(machines(settings().seed).next, writer(64 << 20))

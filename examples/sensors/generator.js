@@ -1,6 +1,6 @@
 // Plays the trucks, and writes their readings to the edge node. Now and then one warms up, loses air or falls silent.
 import { client } from '../frame/client.js'
-import { atRate, chance, isMain } from '../frame/generate.js'
+import { atRate, chance } from '../frame/generate.js'
 import { openSender } from '../frame/sender.js'
 import { settings } from '../frame/settings.js'
 import { ROADS } from './roads.js'
@@ -69,7 +69,7 @@ export function fleet(seed) {
   return { next, planted }
 }
 
-if (isMain(import.meta)) {
+if (import.meta.main) {
   const { seed, edgeBrokers } = settings()
   await atRate(fleet(seed).next, await openSender(client({ brokers: edgeBrokers })))
 }

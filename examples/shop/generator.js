@@ -1,7 +1,7 @@
 // Plays the world outside: visitors, a few thieves, the supplier and the carrier.
 import { client } from '../frame/client.js'
 import { follow } from '../frame/consumer.js'
-import { atRate, chance, isMain } from '../frame/generate.js'
+import { atRate, chance } from '../frame/generate.js'
 import { openSender } from '../frame/sender.js'
 import { settings } from '../frame/settings.js'
 import { loadSchemas } from '../frame/topics.js'
@@ -66,7 +66,7 @@ function carrier() {
   }
 }
 
-if (isMain(import.meta)) {
+if (import.meta.main) {
   await loadSchemas([activity, orders, scans, shipments])
   const [send, dueScans] = [await openSender(), carrier()]
   const { next } = visitors(settings().seed, Date.now().toString(36).slice(-5))

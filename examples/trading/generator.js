@@ -1,5 +1,5 @@
 // Plays the market: traders who quote around a drifting value, and news that pushes that value.
-import { atRate, chance, isMain } from '../frame/generate.js'
+import { atRate, chance } from '../frame/generate.js'
 import { openSender } from '../frame/sender.js'
 import { settings } from '../frame/settings.js'
 import { loadSchemas } from '../frame/topics.js'
@@ -56,7 +56,7 @@ export function market(seed, run) {
   return { next }
 }
 
-if (isMain(import.meta)) {
+if (import.meta.main) {
   await loadSchemas([orders, news, activity])
   await atRate(market(settings().seed, Date.now().toString(36).slice(-5)).next, await openSender())
 }

@@ -1,4 +1,4 @@
-"""Builds Ottla's container image and packages. Needs Python 3.11; `image`, `layer` and `deb` need Debian's apt and dpkg.
+"""Builds Ottla's container image and packages. Runs on Debian 12's Python 3.11, as in the Dockerfile; `image`, `layer` and `deb` need Debian's apt and dpkg.
 
 dist     all files of a release, with their checksums; needs helm, and what `static` needs unless --binary is given
 archive  the binary as a tar.gz, for install.sh and cargo binstall

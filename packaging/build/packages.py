@@ -107,7 +107,7 @@ def wheel(binary: Binary, out: Path, level: int) -> Path:
     about = f"ottla-{binary.version}.dist-info"
     texts = {
         "METADATA": f"Metadata-Version: 2.1\nName: ottla\nVersion: {binary.version}\nSummary: {SUMMARY}\n"
-        "License: Apache-2.0\nRequires-Python: >=3.9\n",
+        "License: Apache-2.0\nRequires-Python: >=3.14\n",
         "WHEEL": "Wheel-Version: 1.0\nGenerator: ottla\nRoot-Is-Purelib: false\n"
         + "".join(f"Tag: py3-none-{platform}\n" for platform in platforms),
         "entry_points.txt": "[console_scripts]\nottla = ottla:main\n[pytest11]\nottla = ottla.fixtures\n",

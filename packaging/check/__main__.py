@@ -1,4 +1,4 @@
-"""Checks the image and the packages as users get them. Needs Python 3.11, and Debian's apt and dpkg.
+"""Checks the image and the packages as users get them. Needs Python 3.14 with PyYAML, and Debian's apt and dpkg.
 
   packages             installs the packages outside the checkout, and uses them; needs Node.js
   release FOLDER       the same for the files of `cargo xtask dist`, and the image's first case if containers can run

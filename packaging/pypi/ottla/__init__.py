@@ -4,8 +4,6 @@ with ottla.Broker(topics={"orders": 3}) as kafka:
     producer = KafkaProducer(bootstrap_servers=kafka.bootstrap_servers)
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import queue
@@ -17,6 +15,7 @@ import tempfile
 import threading
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Self
 
 __all__ = ["BINARY", "Broker", "StartError"]
 
@@ -81,7 +80,7 @@ class Broker:
         self._last_log = self.log()
         shutil.rmtree(self._folder, ignore_errors=True)
 
-    def __enter__(self) -> Broker:  # noqa: PYI034 (Python 3.9 has no Self)
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

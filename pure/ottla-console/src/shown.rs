@@ -41,21 +41,29 @@ macro_rules! shown {
 
 shown!(
     /// A count that is shown with all its digits, such as `1,234,567`.
-    DisplayCount, i64, grouped
+    DisplayCount,
+    i64,
+    grouped
 );
 shown!(DisplayBytes, u64, |count| bytes(count as f64));
 shown!(
     /// A rate per second.
-    DisplayRate, f64, |rate| format!("{}/s", short(rate))
+    DisplayRate,
+    f64,
+    |rate| format!("{}/s", short(rate))
 );
 shown!(DisplayByteRate, f64, |rate| format!("{}/s", bytes(rate)));
 shown!(
     /// A length of time in milliseconds.
-    DisplayDuration, i64, |millis| span(millis as f64)
+    DisplayDuration,
+    i64,
+    |millis| span(millis as f64)
 );
 shown!(
     /// Milliseconds since 1970, as an element that the page's script puts into the chosen zone.
-    DisplayTime, i64, |millis| match utc(millis) {
+    DisplayTime,
+    i64,
+    |millis| match utc(millis) {
         Some(text) => format!(r#"<time data-ms="{millis}">{text} UTC</time>"#),
         None => format!("{millis} ms"),
     }

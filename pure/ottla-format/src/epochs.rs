@@ -19,7 +19,7 @@ pub const UNDEFINED: (i32, i64) = (-1, -1);
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EpochCache {
     /// There is nearly always just one entry, which is stored inline without an allocation.
-    entries: SmallVec<[EpochEntry; 1]>,
+    entries: SmallVec<EpochEntry, 1>,
 }
 
 impl EpochCache {

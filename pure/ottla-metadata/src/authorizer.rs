@@ -53,9 +53,9 @@ impl Authorizer {
 
     /// The client with the principal `kind:name` that connects from `host`.
     pub fn requester(&self, kind: &str, name: &str, host: IpAddr) -> Requester {
-        let mut principal = SmallVec::from_slice(kind.as_bytes());
+        let mut principal = SmallVec::from(kind.as_bytes());
         principal.push(b':');
-        principal.extend_from_slice(name.as_bytes());
+        principal.extend(name.as_bytes());
         Requester {
             is_super_user: self.super_users.contains(&principal[..])
                 || (kind, name) == NODE_PRINCIPAL,
@@ -107,7 +107,7 @@ impl Authorizer {
 /// A client whose rights can be looked up in an image.
 #[derive(Debug, Clone)]
 pub struct Requester {
-    principal: SmallVec<[u8; 64]>,
+    principal: SmallVec<u8, 64>,
     groups: UserGroups,
     host: IpAddr,
     is_super_user: bool,

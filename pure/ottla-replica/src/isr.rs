@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use crate::progress::NO_BROKER_EPOCH;
 
 /// Ids of replicas. A partition rarely has more than five.
-pub type ReplicaIds = SmallVec<[i32; 5]>;
+pub type ReplicaIds = SmallVec<i32, 5>;
 
 /// A replica and the epoch of its broker (KIP-903), -1 if unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ impl IsrMember {
 /// An ISR that the leader has proposed. The controller's decision is not known here yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PendingIsr {
-    pub(crate) members: SmallVec<[IsrMember; 5]>,
+    pub(crate) members: SmallVec<IsrMember, 5>,
     /// When to send the proposal again. `None` while a request is in flight, or while the leader waits for the accepted ISR to
     /// arrive in the metadata.
     pub(crate) retry_at_ms: Option<i64>,
@@ -43,7 +43,7 @@ pub struct Isr {
 
 impl Isr {
     pub(crate) fn new(committed: &[i32]) -> Isr {
-        Isr { committed: ReplicaIds::from_slice(committed), pending: None }
+        Isr { committed: ReplicaIds::from(committed), pending: None }
     }
 
     /// The ISR that the controller has stored.

@@ -89,7 +89,7 @@ pub enum LeaderAction {
 pub struct Proposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
-    pub isr: SmallVec<[IsrMember; 5]>,
+    pub isr: SmallVec<IsrMember, 5>,
     /// The ISR member to which the leader wants to transfer leadership. The ISR stays as it is.
     pub successor: Option<i32>,
 }
@@ -104,7 +104,7 @@ pub struct Leader {
     epoch_start: i64,
     partition_epoch: i32,
     /// All replicas except this node, in the order of the assignment.
-    followers: SmallVec<[FollowerProgress; 2]>,
+    followers: SmallVec<FollowerProgress, 2>,
     isr: Isr,
     /// The controller rejected a proposal. The leader proposes no new members before this time.
     no_growth_until_ms: i64,

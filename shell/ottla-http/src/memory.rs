@@ -79,7 +79,7 @@ impl HeldMemory {
         let HttpMemory { limit_bytes, used, .. } = &*self.memory;
         let fits =
             |used: usize| (used - self.bytes).checked_add(bytes).filter(|sum| sum <= limit_bytes);
-        used.fetch_update(Relaxed, Relaxed, fits).map_err(|_| {
+        used.try_update(Relaxed, Relaxed, fits).map_err(|_| {
             HttpError::new(
                 503,
                 "the node's memory for HTTP is in use; try again, or raise ottla.memory.budget",

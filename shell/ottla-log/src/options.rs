@@ -349,7 +349,7 @@ pub struct ReadOptions {
 /// Whole batches, in offset order. The first may begin before the requested offset.
 #[derive(Debug, Clone, Default)]
 pub struct Slices {
-    pub chunks: SmallVec<[Bytes; 4]>,
+    pub chunks: SmallVec<Bytes, 4>,
     pub bytes: usize,
     /// The offset after the last batch. Without batches, the requested offset.
     pub next_offset: i64,

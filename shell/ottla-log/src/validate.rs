@@ -45,7 +45,7 @@ pub struct Validated {
     /// One or more whole batches.
     pub records: Bytes,
     /// Headers of the batches in `records`.
-    pub batches: SmallVec<[BatchHeader; 1]>,
+    pub batches: SmallVec<BatchHeader, 1>,
     /// The broker's timestamp if the topic uses it, otherwise -1.
     pub log_append_time_ms: i64,
 }
@@ -155,7 +155,7 @@ pub fn assign(
 }
 
 /// Headers of whole batches, which follow one another. There is nearly always one.
-type BatchHeaders = SmallVec<[BatchHeader; 1]>;
+type BatchHeaders = SmallVec<BatchHeader, 1>;
 
 /// Checks all batches. If any had to be rewritten, returns the new bytes of all of them and updates their headers.
 fn check_batches(

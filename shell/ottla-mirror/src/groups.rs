@@ -77,7 +77,7 @@ type NotedOffsets = BTreeMap<i32, (i64, i64)>;
 pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>, state: &Str) -> Infallible {
     let mut translator = GroupTranslator::new(state);
     let mut pause = GROUPS_EVERY;
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         context.env.sleep(std::mem::replace(&mut pause, GROUPS_EVERY)).await;
         // The target may have lost or expired offsets that have not changed in the source.
         if round % ROUNDS_REMEMBERED == 0 {

@@ -26,7 +26,7 @@ type ExplainedOffsets = BTreeMap<(TopicPartition, Uuid, Uuid), i64>;
 pub(crate) async fn watch<E: Env>(context: &MirrorContext<E>) -> Infallible {
     // A one-off mirror makes this check at its end.
     if context.options.until_caught_up {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     let mut explained = ExplainedOffsets::new();
     let mut took = Duration::ZERO;

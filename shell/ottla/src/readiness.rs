@@ -38,7 +38,7 @@ pub(crate) fn stopping() {
 
 /// Sends keep-alive messages to systemd's watchdog. The network threads drive the timer, so the messages stop if all of them hang.
 pub(crate) async fn feed_watchdog(env: &OsEnv) -> Infallible {
-    let Some(limit) = os::systemd_watchdog() else { return std::future::pending().await };
+    let Some(limit) = os::systemd_watchdog() else { std::future::pending::<!>().await };
     loop {
         env.sleep(limit / 3).await;
         notify("WATCHDOG=1");

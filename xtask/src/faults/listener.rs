@@ -309,7 +309,9 @@ impl PausedCall {
             let bytes = bytes.try_into().map_err(io::Error::other)?;
             Ok::<u64, io::Error>(u64::from_ne_bytes(bytes))
         };
-        list.chunks_exact(16)
+        list.as_chunks::<16>()
+            .0
+            .iter()
             .map(|pair| Ok((number(&pair[..8])?, width(number(&pair[8..])?)?)))
             .collect()
     }

@@ -116,7 +116,7 @@ impl Schedule {
     fn join_new(&mut self, group: Str) {
         self.next_id += 1;
         let instance = ["i", "j"].get(self.random.below(6)).copied();
-        let pattern = Some(Str::from("t.*")).filter(|_| self.random.below(3) == 0);
+        let pattern = (self.random.below(3) == 0).then(|| Str::from("t.*"));
         self.world.beat(ConsumerGroupHeartbeatRequest {
             group_id: group,
             instance_id: instance.map(Str::from),

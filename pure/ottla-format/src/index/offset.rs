@@ -112,7 +112,7 @@ impl OffsetIndex {
             ));
         }
         let mut entries: Vec<(u32, u32)> = Vec::with_capacity(bytes.len() / ENTRY);
-        for (number, chunk) in bytes.chunks_exact(ENTRY).enumerate() {
+        for (number, chunk) in bytes.as_chunks::<ENTRY>().0.iter().enumerate() {
             let entry = (u32::from_be_bytes(array(chunk, 0)), u32::from_be_bytes(array(chunk, 4)));
             if number > 0 && entry == (0, 0) && bytes[number * ENTRY..].iter().all(|b| *b == 0) {
                 break;

@@ -115,7 +115,7 @@ impl TxnIndex {
             ));
         }
         let mut entries: Vec<AbortedTransaction> = Vec::with_capacity(bytes.len() / ENTRY);
-        for (number, chunk) in bytes.chunks_exact(ENTRY).enumerate() {
+        for (number, chunk) in bytes.as_chunks::<ENTRY>().0.iter().enumerate() {
             let version = i16::from_be_bytes(array(chunk, 0));
             let aborted = AbortedTransaction {
                 producer_id: i64::from_be_bytes(array(chunk, 2)),

@@ -28,9 +28,9 @@ pub fn is_online(directory: Uuid, online: &[Uuid]) -> bool {
 }
 
 /// Returns one directory for each replica. Records from before 3.7-IV2 have no directories, so placeholders are filled in.
-pub(super) fn one_each(directories: &[Uuid], replicas: usize) -> SmallVec<[Uuid; 1]> {
+pub(super) fn one_each(directories: &[Uuid], replicas: usize) -> SmallVec<Uuid, 1> {
     match directories.len() == replicas {
         true => directories.into(),
-        false => SmallVec::from_elem(MIGRATING, replicas),
+        false => smallvec::from_elem(MIGRATING, replicas),
     }
 }

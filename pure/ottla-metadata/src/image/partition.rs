@@ -22,7 +22,7 @@ pub const RECOVERING: i8 = 1;
 pub struct PartitionRegistration {
     pub replicas: BrokerIds,
     /// The log directory of each replica, in the order of `replicas`.
-    pub directories: SmallVec<[Uuid; 1]>,
+    pub directories: SmallVec<Uuid, 1>,
     pub isr: BrokerIds,
     pub removing_replicas: BrokerIds,
     pub adding_replicas: BrokerIds,

@@ -104,7 +104,7 @@ impl Leader {
                     follower.catch_up = None;
                 }
             }
-            self.isr.committed = ReplicaIds::from_slice(isr);
+            self.isr.committed = ReplicaIds::from(isr);
             out.push(LeaderAction::IsrChanged);
         }
     }
@@ -115,7 +115,7 @@ impl Leader {
         successor: Option<i32>,
         out: &mut Vec<LeaderAction>,
     ) {
-        let members: SmallVec<[IsrMember; 5]> = ids.iter().map(|id| self.member(*id)).collect();
+        let members: SmallVec<IsrMember, 5> = ids.iter().map(|id| self.member(*id)).collect();
         // The committed ISR comes from the controller. If it lacks the leader, the controller rejects the proposal.
         assert!(
             ids.contains(&self.node_id) || !self.isr.committed.contains(&self.node_id),

@@ -260,7 +260,7 @@ impl StallPolicy {
 
 /// The highest offset that at least `count` of these replicas have reached.
 fn nth_highest(ends: impl Iterator<Item = i64>, count: usize) -> i64 {
-    let mut ends: SmallVec<[i64; 6]> = ends.collect();
+    let mut ends: SmallVec<i64, 6> = ends.collect();
     ends.sort_unstable();
     ends.len().checked_sub(count).map_or(UNKNOWN, |at| ends[at])
 }

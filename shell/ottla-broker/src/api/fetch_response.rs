@@ -15,7 +15,7 @@ use crate::fetch_session::CachedPartitionKey;
 use crate::log::{FileRange, LogGap};
 
 /// Records of one partition, as slices of memory.
-pub(crate) type Chunks = SmallVec<[Bytes; 4]>;
+pub(crate) type Chunks = SmallVec<Bytes, 4>;
 
 /// First version with compact lengths and tagged fields.
 const FLEXIBLE: i16 = 12;

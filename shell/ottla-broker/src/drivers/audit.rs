@@ -177,7 +177,7 @@ fn append<E: Env>(env: &E, path: &str, lines: &str) -> io::Result<()> {
     let path = Path::new(path);
     let file = env.disk().open(path, &OpenOptions::read_write_create())?;
     let length = file.len()?;
-    let mut last = [b'\n'];
+    let mut last = *b"\n";
     if length > 0 {
         file.read_exact_at(&mut last, length - 1)?;
     } else {
@@ -185,7 +185,7 @@ fn append<E: Env>(env: &E, path: &str, lines: &str) -> io::Result<()> {
         env.disk().sync_dir(folder.unwrap_or(Path::new(".")))?;
     }
     // A crash or a full disk may have left half a line, which must not spoil the next.
-    let separator = if last == [b'\n'] { "" } else { "\n" };
+    let separator = if last == *b"\n" { "" } else { "\n" };
     file.write_all_at([separator, lines].concat().as_bytes(), length)?;
     file.sync_data()
 }

@@ -106,7 +106,7 @@ impl Budget {
     fn try_take(&self, bytes: usize, final_bytes: usize) -> bool {
         let kept = if final_bytes > SMALL_BYTES_MAX { self.limit / SMALL_PARTS } else { 0 };
         self.used
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
                 used.checked_add(bytes).filter(|sum| *sum <= self.limit - kept)
             })
             .is_ok()

@@ -463,7 +463,7 @@ fn a_planned_panic_ends_its_task_and_fails_the_node() {
         let written = written.clone();
         env.spawn(name, async move {
             let file = own.disk().open(Path::new("/a"), &CREATE).unwrap();
-            for byte in 0.. {
+            for byte in 0..u64::MAX {
                 file.write_all_at(&[1], byte).unwrap();
                 written.fetch_add(1, Ordering::Relaxed);
                 own.sleep(Duration::from_millis(1)).await;

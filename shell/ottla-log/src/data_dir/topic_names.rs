@@ -11,7 +11,7 @@ use crate::options::TopicIdPartition;
 /// Topics by name, with the number of their partitions.
 #[derive(Debug, Default)]
 pub(crate) struct TopicNames {
-    topics: BTreeMap<Str, SmallVec<[KnownTopic; 1]>>,
+    topics: BTreeMap<Str, SmallVec<KnownTopic, 1>>,
 }
 
 /// A topic with partitions in this directory.

@@ -266,7 +266,7 @@ impl<E: Env> PartitionLog<E> {
 /// Result of the check against the producers' state.
 enum ProducerCheck {
     /// The batches are new. For each batch, its transaction marker if it is one.
-    New(SmallVec<[Option<EndMarker>; 1]>),
+    New(SmallVec<Option<EndMarker>, 1>),
     /// The batch is a duplicate. The value describes the copy that the log already has.
     Retry(BatchMemory),
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ottla_env::{Advice, Disk, Env};
 use ottla_plant::{Plant, planted};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::{FileRun, LogState, PartitionLog};
 use crate::error::{Corruption, DiskError};
@@ -240,7 +240,7 @@ impl<E: Env> PartitionLog<E> {
             match bytes {
                 _ if len == 0 => ColdRecords::Memory(Slices::empty(from)),
                 Some(bytes) if len <= memory_bytes => ColdRecords::Memory(Slices {
-                    chunks: smallvec![bytes],
+                    chunks: SmallVec::from([bytes]),
                     bytes: len,
                     next_offset,
                 }),

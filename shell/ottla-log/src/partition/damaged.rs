@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_env::{Advice, Disk, Env, OpenOptions};
 use ottla_protocol::records::BatchHeader;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::cold::{SegmentView, io_error};
 use super::{LogState, PartitionLog};
@@ -284,7 +284,7 @@ const CACHE_PIECE_BYTES: u64 = 2 << 20;
 fn slices(bytes: Vec<u8>, next_offset: i64) -> Slices {
     match bytes.len() {
         0 => Slices::empty(next_offset),
-        len => Slices { chunks: smallvec![bytes.into()], bytes: len, next_offset },
+        len => Slices { chunks: SmallVec::from([bytes.into()]), bytes: len, next_offset },
     }
 }
 

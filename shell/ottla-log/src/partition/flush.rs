@@ -69,7 +69,7 @@ struct Chunk {
     /// Nobody will read these batches from the file, so the page cache need not keep them.
     is_unread: bool,
     /// The buffers that hold the batches; then, for each batch, the index of its buffer and its range there.
-    buffers: SmallVec<[TailBytes; 4]>,
+    buffers: SmallVec<TailBytes, 4>,
     batches: Vec<(usize, Range<usize>)>,
     facts: SegmentRecord,
     next_offset: i64,

@@ -36,12 +36,12 @@ pub(crate) type OpenOf<E> = Arc<OpenFile<<<E as Env>::Disk as Disk>::File>>;
 #[derive(Debug, Default)]
 struct CheckedRanges {
     /// The byte ranges whose CRCs are verified, in ascending order. They neither overlap nor touch.
-    checked: SmallVec<[Range<u64>; 2]>,
+    checked: SmallVec<Range<u64>, 2>,
     /// Positions at which readers stopped, the newest last: the next offset and the position of its batch.
-    places: SmallVec<[(i64, u64); 2]>,
+    places: SmallVec<(i64, u64), 2>,
     /// The byte ranges in which offsets are verified to rise, in ascending order. If two ranges touch, the order across their
     /// border is still unknown.
-    ordered: SmallVec<[OrderedBatches; 1]>,
+    ordered: SmallVec<OrderedBatches, 1>,
     /// The ranges that were returned to readers. A range that is still referenced is waiting to be sent.
     queued: Vec<Weak<Range<u64>>>,
 }
@@ -118,7 +118,7 @@ impl<F> OpenFile<F> {
     /// Forgets everything about the bytes from `position` on, because the file is truncated there.
     pub(crate) fn forget_from(&self, position: u64) {
         let mut known = self.known.lock();
-        known.checked.retain(|range| {
+        known.checked.retain_mut(|range| {
             range.end = range.end.min(position);
             !range.is_empty()
         });

@@ -53,13 +53,13 @@ pub struct Ticket {
 }
 
 /// The outcome of each wait. `None` while it is pending.
-type Outcomes = SmallVec<[Option<Result<(), ErrorCode>>; 1]>;
+type Outcomes = SmallVec<Option<Result<(), ErrorCode>>, 1>;
 
 impl Ticket {
     /// Creates a ticket for this many partitions.
     #[inline]
     pub fn new(places: usize, notify: Arc<Notify>) -> Arc<Ticket> {
-        let outcomes = Mutex::new(SmallVec::from_elem(None, places));
+        let outcomes = Mutex::new(smallvec::from_elem(None, places));
         let slowest = AtomicI64::new(CommitDelay::UNKNOWN.pack());
         Arc::new(Ticket { left: AtomicUsize::new(places), outcomes, notify, slowest })
     }

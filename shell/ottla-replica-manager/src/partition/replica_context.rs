@@ -136,7 +136,7 @@ impl<E: Env> ReplicaContext<E> {
     /// it was noted, so that offset itself does not count.
     pub fn note_current_roles(&self, metadata_offset: i64) {
         let ended = |fenced_after| (metadata_offset > fenced_after).then_some(NOT_FENCED);
-        let _stays = self.fenced_after.fetch_update(Ordering::SeqCst, Ordering::SeqCst, ended);
+        let _stays = self.fenced_after.try_update(Ordering::SeqCst, Ordering::SeqCst, ended);
     }
 
     /// Whether this broker knows that its leaderships have ended, although its replicas still have those roles.

@@ -10,7 +10,7 @@ use ottla_env::Env;
 use ottla_log::index::AbortedTransaction;
 use ottla_log::{PartitionLog, ReadOptions, Slices};
 use ottla_tier::{TierChunk, TierObject, TieredLog};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::cache::{CachedPart, CachedValue, KEPT_BRIEFLY, KEPT_FOR_CONSUMER};
 use super::upload::CHUNK_BYTES_MAX;
@@ -121,7 +121,9 @@ impl<E: Env> NodeTier<E> {
             index.value.aborted.collect(from, next_offset, &mut aborted);
             let slices = match place.len() {
                 0 => Slices::empty(from),
-                bytes => Slices { chunks: smallvec![chunk.slice(place)], bytes, next_offset },
+                bytes => {
+                    Slices { chunks: SmallVec::from([chunk.slice(place)]), bytes, next_offset }
+                }
             };
             return Ok(Some(TierRead::Records(slices, aborted)));
         }

@@ -322,7 +322,7 @@ impl<'a> ProducedBatch<'a> {
 }
 
 /// The appends with acks=1 to partitions that have followers.
-type EarlyAppends<E> = SmallVec<[ReplicatedAppend<E>; 1]>;
+type EarlyAppends<E> = SmallVec<ReplicatedAppend<E>, 1>;
 
 /// An append to a partition that has followers.
 struct ReplicatedAppend<E: Env> {

@@ -174,7 +174,7 @@ impl<E: Env> Wal<E> {
         }
         let less = |count: u64| count.checked_sub(1);
         let yielded = &self.admission.yielded;
-        if yielded.fetch_update(Ordering::SeqCst, Ordering::SeqCst, less).is_ok() {
+        if yielded.try_update(Ordering::SeqCst, Ordering::SeqCst, less).is_ok() {
             self.wait_for_writeback_progress().await;
             return self.wait_turn().await;
         }

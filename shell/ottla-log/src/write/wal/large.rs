@@ -90,7 +90,7 @@ pub(super) fn large<'a>(
     runs: impl Iterator<Item = &'a StagedRun>,
     mut is_large: impl FnMut(u64, usize) -> bool,
 ) -> LargePartitions {
-    let mut joined: SmallVec<[&RunPartition; 8]> = runs.flat_map(|run| &run.partitions).collect();
+    let mut joined: SmallVec<&RunPartition, 8> = runs.flat_map(|run| &run.partitions).collect();
     joined.sort_unstable_by_key(|joined| joined.number);
     let mut found = LargePartitions::new();
     for same in joined.chunk_by(|one, other| one.number == other.number) {

@@ -40,7 +40,7 @@ pub(crate) struct RetainedEntry {
     pub(super) head: EntryHead,
     pub(super) records: Arc<RetainedRecords>,
     /// See [`super::EntryPayload::checked`].
-    pub(super) checked: SmallVec<[BatchHeader; 1]>,
+    pub(super) checked: SmallVec<BatchHeader, 1>,
     /// The offset after the last record.
     pub(super) end_offset: i64,
 }
@@ -91,10 +91,10 @@ impl StagedRun {
 }
 
 /// The runs for one step of the writer, oldest first. Usually there is only one.
-pub(crate) type TakenRuns = SmallVec<[StagedRun; 1]>;
+pub(crate) type TakenRuns = SmallVec<StagedRun, 1>;
 
 /// The partitions with enough bytes for a direct append, sorted by log number.
-pub(crate) type LargePartitions = SmallVec<[(u64, Arc<dyn Staged>); 1]>;
+pub(crate) type LargePartitions = SmallVec<(u64, Arc<dyn Staged>), 1>;
 
 /// A partition with staged entries.
 pub(crate) trait Staged: Send + Sync {

@@ -28,7 +28,7 @@ use crate::options::FlushMode;
 /// A step takes at most this many bytes, so that no small append waits long for large ones.
 const STEP_BYTES_MAX: usize = 8 << 20;
 
-type DirectPartitions = SmallVec<[DirectPartition; 4]>;
+type DirectPartitions = SmallVec<DirectPartition, 4>;
 
 /// The content of a WAL group whose write failed. The write may still have reached the file, so the retry must be identical. A
 /// larger group could go to the next file, and recovery would then find two groups for one position.

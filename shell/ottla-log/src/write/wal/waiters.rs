@@ -55,7 +55,7 @@ impl Waiters {
 
     /// Wakes the tasks that wait for `lsn` or a lower position.
     pub(super) fn wake_to(&self, lsn: u64) {
-        let mut woken: SmallVec<[Waker; 8]> = SmallVec::new();
+        let mut woken: SmallVec<Waker, 8> = SmallVec::new();
         {
             let mut waiting = self.waiting.lock();
             while let Some(first) = waiting.by_position.first_entry()

@@ -127,7 +127,7 @@ impl<E: Env> Wal<E> {
         self: &Arc<Self>,
         partitions: &LargePartitions,
         bytes: usize,
-    ) -> SmallVec<[Result<DirectAppendResult, DiskError>; 1]> {
+    ) -> SmallVec<Result<DirectAppendResult, DiskError>, 1> {
         let threads = match self.flush {
             FlushMode::Wal => partitions.len(),
             FlushMode::None => partitions.len().min(bytes / UNSYNCED_SHARE_BYTES),

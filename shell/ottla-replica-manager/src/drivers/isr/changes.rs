@@ -24,7 +24,7 @@ const LATE: &str =
 
 /// The ISR of a partition before its leader asked for a change, with the lag of each follower.
 #[derive(Debug, Default, Clone)]
-pub(super) struct IsrBefore(SmallVec<[(i32, Option<Lag>); 3]>);
+pub(super) struct IsrBefore(SmallVec<(i32, Option<Lag>), 3>);
 
 impl IsrBefore {
     pub(super) fn of(leader: &Leader, now_ms: i64) -> Self {
@@ -127,7 +127,7 @@ impl IsrChanges {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
+    use smallvec::SmallVec;
 
     use super::*;
 
@@ -140,14 +140,17 @@ mod tests {
         let requested = [IsrMember::bare(1), IsrMember::bare(2)];
         assert!(changes.is_empty());
         for silent_ms in [30_100, 30_900, 29_600] {
-            let before =
-                IsrBefore(smallvec![(1, None), member(2, 5, 5), member(3, silent_ms, 31_000)]);
+            let before = IsrBefore(SmallVec::from([
+                (1, None),
+                member(2, 5, 5),
+                member(3, silent_ms, 31_000),
+            ]));
             changes.add(&before, &requested, &[1, 2]);
         }
-        let before = IsrBefore(smallvec![(1, None), member(3, 200, 45_000)]);
+        let before = IsrBefore(SmallVec::from([(1, None), member(3, 200, 45_000)]));
         changes.add(&before, &requested, &[1, 2]);
         // The replica of broker 4 was moved to broker 2, which has just caught up.
-        let before = IsrBefore(smallvec![(1, None), member(4, 200, 200)]);
+        let before = IsrBefore(SmallVec::from([(1, None), member(4, 200, 200)]));
         changes.add(&before, &[requested[0], requested[1], IsrMember::bare(4)], &[1, 2]);
         assert_eq!(
             changes.take(),
@@ -166,7 +169,7 @@ mod tests {
             ]
         );
         assert!(changes.is_empty());
-        changes.add(&IsrBefore(smallvec![member(3, 200, i64::MAX / 2)]), &requested, &[]);
+        changes.add(&IsrBefore(SmallVec::from([member(3, 200, i64::MAX / 2)])), &requested, &[]);
         assert!(
             changes.take()[0].1.ends_with("has not reached the end of the log since it joined")
         );

@@ -117,8 +117,8 @@ impl VoterDisk {
 
     /// Appends a batch that another replica sent.
     pub(super) fn take(&mut self, batch: &MetadataBatch) {
-        let value = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("eight bytes"));
-        let values = batch.bytes.chunks_exact(VALUE_BYTES).map(value);
+        let values =
+            batch.bytes.as_chunks::<VALUE_BYTES>().0.iter().copied().map(u64::from_be_bytes);
         let entries: Vec<LogEntry> =
             values.map(|value| LogEntry { epoch: batch.epoch, value }).collect();
         self.append(batch.base_offset, &entries);
@@ -156,9 +156,11 @@ impl VoterDisk {
     /// Replaces the log with the downloaded snapshot.
     pub(super) fn install(&mut self, at: OffsetAndEpoch) {
         let word = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("eight bytes"));
-        let entry =
-            |bytes: &[u8]| LogEntry { epoch: word(&bytes[..8]) as i32, value: word(&bytes[8..]) };
-        let entries = std::mem::take(&mut self.copy).chunks_exact(ENTRY_BYTES).map(entry).collect();
+        let entry = |bytes: &[u8; ENTRY_BYTES]| LogEntry {
+            epoch: word(&bytes[..8]) as i32,
+            value: word(&bytes[8..]),
+        };
+        let entries = std::mem::take(&mut self.copy).as_chunks().0.iter().map(entry).collect();
         self.snapshot = Some((at, entries));
         self.entries.clear();
         self.start = at.offset;

@@ -30,7 +30,7 @@ impl OpenDocument {
         }
         match self.text.is_empty() {
             true => self.text = line,
-            false => self.text.extend([b'\n'].into_iter().chain(line)),
+            false => self.text.extend(std::iter::once(b'\n').chain(line)),
         }
         // A JSON string cannot continue in the next line. So return the text now if a string is open, and let the parser reject it.
         (!self.is_open() || in_string || self.text.len() > bytes_max).then(|| self.take())

@@ -35,7 +35,7 @@ impl CatPrinter {
             literal(&record_end)
         );
         let template =
-            Some(Template::parse(flags.text("f")?.unwrap_or(&usual))?).filter(|_| !flags.has("J"));
+            (!flags.has("J")).then_some(Template::parse(flags.text("f")?.unwrap_or(&usual))?);
         let mut key = "s";
         let mut value = "s";
         for text in flags.all("s") {

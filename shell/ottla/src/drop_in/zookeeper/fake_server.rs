@@ -121,7 +121,7 @@ async fn accept(
     board: &Znodes,
     keeper: Option<HostPort>,
 ) -> Infallible {
-    let Some(listener) = listener else { return std::future::pending().await };
+    let Some(listener) = listener else { std::future::pending::<!>().await };
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let place = Arc::clone(&places).acquire_owned().await;

@@ -37,7 +37,7 @@ pub(super) fn nodes<E: Env, F>(
     fetched: &[FetchedPartition<F>],
 ) -> Vec<NodeAddress> {
     let named = fetched.iter().filter_map(|fetched| fetched.current_leader);
-    let mut ids: SmallVec<[i32; 4]> = named.map(|leader| leader.id).collect();
+    let mut ids: SmallVec<i32, 4> = named.map(|leader| leader.id).collect();
     if ids.is_empty() {
         return Vec::new();
     }

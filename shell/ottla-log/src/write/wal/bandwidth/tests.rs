@@ -172,7 +172,7 @@ fn repeated_stalls_keep_no_light_load_from_two_writes() {
     let phases = [(9, 40, 130), (1, 40, 30)].repeat(8);
     let changes = changes(&phases);
     assert_eq!(changes.len(), 15, "{changes:?}");
-    assert!(changes.chunks_exact(2).all(|pair| pair[1] - pair[0] <= 5), "{changes:?}");
+    assert!(changes.as_chunks().0.iter().all(|[first, second]| second - first <= 5), "{changes:?}");
 }
 
 #[test]
