@@ -89,7 +89,7 @@ def schemas(node):
 
 def described(address, jars=None):
     """The output of Kafka's scripts, without ids and in a fixed order. Without `jars`, Ottla's versions of them run."""
-    classes = {"topics": "org.apache.kafka.tools.TopicCommand", "acls": "org.apache.kafka.tools.AclCommand", "configs": "kafka.admin.ConfigCommand"}
+    classes = {"topics": "org.apache.kafka.tools.TopicCommand", "acls": "org.apache.kafka.tools.AclCommand", "configs": "org.apache.kafka.tools.ConfigCommand"}
     questions = [("topics", "--describe --topic [^_].*"), ("acls", "--list")]
     questions += [("configs", f"--describe --entity-type {kind}") for kind in ("topics", "users", "clients", "groups")]
     blocks = []

@@ -219,7 +219,7 @@ public class Conformance {
     }
 
     public static void main(String[] args) throws Exception {
-        System.out.println("# kafka-clients " + org.apache.kafka.common.utils.AppInfoParser.getVersion());
+        System.out.println("# kafka-clients " + org.apache.kafka.common.utils.internals.AppInfoParser.getVersion());
         check("idempotent producer (the default)", () -> roundTrip("j-idem", 5000, Map.of()));
         check("acks=1, not idempotent", () -> roundTrip("j-acks1", 100, Map.of("acks", "1", "enable.idempotence", false)));
         for (String codec : List.of("gzip", "snappy", "lz4", "zstd"))

@@ -15,9 +15,9 @@ check "consumer-groups --list" "tools-g-$n" run $t.consumer.group.ConsumerGroupC
 check "consumer-groups --reset-offsets" "tools-$n" run $t.consumer.group.ConsumerGroupCommand --bootstrap-server "$b" --reset-offsets --to-earliest --execute --group "tools-g-$n" --topic "tools-$n"
 check "consumer-groups --delete" "successful" run $t.consumer.group.ConsumerGroupCommand --bootstrap-server "$b" --delete --group "tools-g-$n"
 check "get-offsets" "tools-$n:[0-2]:" run $t.GetOffsetShell --bootstrap-server "$b" --topic "tools-$n"
-check "configs --alter" "Completed updating config" run kafka.admin.ConfigCommand --bootstrap-server "$b" --alter --entity-type topics --entity-name "tools-$n" --add-config retention.ms=999999
-check "configs --describe" "retention.ms=999999" run kafka.admin.ConfigCommand --bootstrap-server "$b" --describe --entity-type topics --entity-name "tools-$n"
-check "configs --describe of all broker keys" "log.segment.bytes=" run kafka.admin.ConfigCommand --bootstrap-server "$b" --describe --all --entity-type brokers --entity-name "${NODE_ID:-1}"
+check "configs --alter" "Completed updating config" run org.apache.kafka.tools.ConfigCommand --bootstrap-server "$b" --alter --entity-type topics --entity-name "tools-$n" --add-config retention.ms=999999
+check "configs --describe" "retention.ms=999999" run org.apache.kafka.tools.ConfigCommand --bootstrap-server "$b" --describe --entity-type topics --entity-name "tools-$n"
+check "configs --describe of all broker keys" "log.segment.bytes=" run org.apache.kafka.tools.ConfigCommand --bootstrap-server "$b" --describe --all --entity-type brokers --entity-name "${NODE_ID:-1}"
 echo "{\"partitions\":[{\"topic\":\"tools-$n\",\"partition\":0,\"offset\":-1}],\"version\":1}" >"$conf.json"
 check "delete-records" "low_watermark" run $t.DeleteRecordsCommand --bootstrap-server "$b" --offset-json-file "$conf.json"
 check "log-dirs" "tools-$n" run $t.LogDirsCommand --bootstrap-server "$b" --describe --topic-list "tools-$n"
