@@ -174,6 +174,8 @@ def check_tickets(folder, kdc, service_keytab, ann):
         rules = "listener.name.sasl_plaintext.sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](.*[.]TEST)s/@.*//"
         lockout = rules.replace(".*[.]TEST", "bob@.*")
         assert "nodes log in to each other here" in ottla(f"config set --broker 1 {lockout} -b {local(address)} --command-config {own}", code=1)
+        renaming = rules.partition("=")[0] + "=RULE:[2:$1_$2],DEFAULT"
+        assert "would make them User:kafka_localhost" in ottla(f"config set --broker 1 {renaming} -b {local(address)} --command-config {own}", code=1)
         ottla(f"config set --broker 1 {rules},DEFAULT -b {local(address)} --command-config {own}")
         until("the new rule admits the other realm", lambda: attempt(f"topic list -b {local(address)} --command-config {stranger}").returncode == 0)
 
@@ -236,11 +238,54 @@ def check_cluster(folder, kdc, ann):
                 ottla(f"produce load {flags}", "".join(lines))
             kdc.admin(f"ktadd -k {keytab} -e {TYPES[1]}:normal node/localhost")
         check_late_keytab(folder, kdc, local(brokers))
+        check_rules_from_controller(nodes, own, flags)
+        check_other_kinit(folder, kdc, local(brokers), ann)
         assert sorted(ottla(f"consume load --from-beginning --exit {flags}").splitlines(keepends=True)) == sorted(sent)
         ottla(f"cluster health {flags}")
         complaints = [line for node in nodes for line in node.log if "left the in-sync" in line or "ERROR" in line]
         assert not complaints, complaints
     print(f"three nodes take {len(sent)} records in {time.monotonic() - began:.0f} s, with tickets of 3 s and a new key")
+
+
+def check_rules_from_controller(nodes, own, flags):
+    """A controller stores rules without asking the node. The node must not use them if they rename the nodes."""
+    controllers = ",".join(voter.partition("@")[2] for voter in nodes[0].settings["controller.quorum.voters"].split(","))
+    key = "sasl.kerberos.principal.to.local.rules"
+    ottla(f"kafka-configs --bootstrap-controller {controllers} --command-config {own} --alter --entity-type brokers --entity-name 1 --add-config {key}=[RULE:[2:$1_$2],DEFAULT]")
+    assert nodes[0].line("the old ones stay: .* would make them User:node_localhost")
+    ottla(f"config unset --broker 1 {key} {flags}")
+
+
+def check_other_kinit(folder, kdc, brokers, ann):
+    """A `kinit` for a user without rights must not change the user of a running command. Its sessions last 1 s."""
+    flags = f"-b {brokers} --command-config {client_file(folder / 'by-kinit', sasl_kerberos_service_name='node')}"
+    kdc.kinit("ann", ann)
+    ottla(f"produce same {flags}", "first\n")
+    line = [os.environ["OTTLA"], *f"consume same --from-beginning -n 2 {flags}".split()]
+    with subprocess.Popen(["timeout", str(LIMIT_SECONDS), *line], stdout=subprocess.PIPE, text=True) as consumer:
+        assert consumer.stdout.readline() == "first\n"
+        kdc.kinit("eve", kdc.add("eve"))
+        since = len(kdc.log)
+        until("the command gets two more tickets", lambda: sum(f"ann@{REALM} for node/" in line for line in kdc.log[since:]) > 1)
+        ottla(f"produce same -b {brokers} --command-config {folder}/ann", "second\n")
+        assert consumer.stdout.read() == "second\n"
+
+
+def check_ticket_cache(folder, kdc):
+    """The file of `kinit` may have a ticket for a key that the broker no longer has, and be newer than a keytab."""
+    keytab, outdated = kdc.add("fresh/localhost"), kdc.add("carl")
+    address = free_addresses(1)[0]
+    settings = {"listeners": f"SASL_PLAINTEXT://{local(address)}", "security.inter.broker.protocol": "SASL_PLAINTEXT", "sasl.jaas.config": login_module("fresh/localhost", keytab)}
+    kdc.admin(f"ktadd -k {folder}/carl.keytab -e {TYPES[1]}:normal carl")
+    kdc.kinit("carl", folder / "carl.keytab")
+    kdc.run("kvno", "fresh/localhost")
+    keytab.unlink()
+    kdc.admin(f"ktadd -k {keytab} -e {TYPES[1]}:normal fresh/localhost")
+    both = login_module("carl", outdated).replace("required", "required useTicketCache=true")
+    with Node(folder / "cache", QUIET | settings).start():
+        for more in ({}, {"sasl_jaas_config": both}):
+            ottla(f"topic list -b {local(address)} --command-config {client_file(folder / 'carl', sasl_kerberos_service_name='fresh', **more)}")
+    print("a stale ticket is replaced, and kinit comes before a keytab")
 
 
 def check_late_keytab(folder, kdc, brokers):
@@ -263,12 +308,13 @@ def check_late_keytab(folder, kdc, brokers):
 
 
 @contextlib.contextmanager
-def single_node(folder, keytab, kafka_version=None):
+def single_node(folder, keytab, kafka_version=None, session_ms=0):
     """Its only listener for clients has only GSSAPI."""
     address, controller = free_addresses(2)
     settings = voter_settings(0, [local(address)], [controller]) | SMALL | {f"{topic}.replication.factor": 1 for topic in COORDINATORS}
     settings |= {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "PLAINTEXT"}
     settings |= {"sasl.kerberos.service.name": "kafka", "listener.name.plaintext.gssapi.sasl.jaas.config": login_module(f"kafka/localhost@{REALM}", keytab)}
+    settings |= {"connections.max.reauth.ms": session_ms}
     variables = {"JAVA_TOOL_OPTIONS": f"-Djava.security.krb5.conf={os.environ['KRB5_CONFIG']}"}
     node = KafkaNode(folder, settings, binary=kafka_jars("server", kafka_version), variables=variables) if kafka_version else Node(folder, settings | QUIET)
     with node.launch():
@@ -276,11 +322,32 @@ def single_node(folder, keytab, kafka_version=None):
         yield node, local(address)
 
 
-def check_mirror(folder, keytab, version):
-    with single_node(folder / "kafka", keytab, version) as (_, source), Node(folder / "target", QUIET).start() as target:
+def check_reauthentication(folder, kdc, address):
+    """A queue's worker logs in again on its connection. If it has found no KDC in the middle of that, Kafka takes no second handshake there."""
+    own = client_file(folder / "worker", sasl_jaas_config=login_module("worker", kdc.add("worker", options="-maxlife 3sec")))
+    flags = f"-b {address} --command-config {folder}/ann"
+    ottla(f"produce jobs {flags}", "first\n")
+    line = [os.environ["OTTLA"], *f"queue work jobs -b {address} --command-config {own} -- sh -c".split(), "cat; echo"]
+    with subprocess.Popen(["timeout", str(2 * LIMIT_SECONDS), *line], stdout=subprocess.PIPE, text=True) as worker:
+        jobs = filter(None, map(str.strip, worker.stdout))
+        assert next(jobs, None) == "first"
+        kdc.kill()
+        with socket.create_server(("127.0.0.1", kdc.port)) as hanging_up:
+            hanging_up.settimeout(LIMIT_SECONDS)
+            for _ in range(4):
+                hanging_up.accept()[0].close()
+        kdc.start()
+        ottla(f"produce jobs {flags}", "second\n")
+        assert "second" in jobs
+        worker.terminate()
+
+
+def check_mirror(folder, kdc, keytab, version):
+    with single_node(folder / "kafka", keytab, version, session_ms=3000) as (_, source), Node(folder / "target", QUIET).start() as target:
         ottla(f"produce orders -b {source} --command-config {folder}/ann", "one\ntwo\n")
         ottla(f"mirror orders --from {source} --from-config {folder}/ann --to {target.address} --exit")
         assert ottla(f"consume orders --from-beginning --exit -b {target.address}") == "one\ntwo\n"
+        check_reauthentication(folder, kdc, source)
     print(f"the mirror reads from Kafka {version}, which has only GSSAPI")
 
 
@@ -318,9 +385,10 @@ def main():
                     kdc.kinit("ann", ann)
                     return measure_logins(folder, service_keytab, flags.kafka)
                 if flags.kafka:
-                    check_mirror(folder, service_keytab, flags.kafka)
+                    check_mirror(folder, kdc, service_keytab, flags.kafka)
                 check_clients(folder, kdc)
                 check_tickets(folder, kdc, service_keytab, ann)
+                check_ticket_cache(folder, kdc)
                 check_cluster(folder, kdc, ann)
         except BaseException:
             for log in folder.glob("**/node.log"):

@@ -95,7 +95,7 @@ def open_spark(uri, jar, folder):
 def open_engines(uri, spark):
     """Each engine is a function that reads the table's current rows."""
     database, catalog, names = open_duckdb(), open_catalog(uri), COLUMNS.split(", ")
-    database.execute(f"ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{uri}', TOKEN '{TOKEN}')")
+    database.execute(f"ATTACH '' AS lake (TYPE iceberg, URI '{uri}', TOKEN '{TOKEN}')")
     assert database.execute("SELECT schema, name FROM (SHOW ALL TABLES)").fetchall() == catalog.list_tables("kafka") == [("kafka", TOPIC)]
     engines = {
         "DuckDB": lambda: database.execute(f'SELECT {COLUMNS} FROM lake.kafka."{TOPIC}"').fetchall(),

@@ -95,9 +95,14 @@ pub fn mechanism_key(listener: &str, mechanism: &str, key: &str) -> String {
     format!("{}{}.{key}", listener_prefix(listener), mechanism.to_ascii_lowercase())
 }
 
+/// The value of `sasl.enabled.mechanisms` for a listener, in upper case.
+pub fn enabled_mechanisms(layers: &Layers, listener: &str) -> Vec<String> {
+    words(layers, &format!("{}sasl.enabled.mechanisms", listener_prefix(listener)))
+}
+
 /// The mechanisms that a listener offers, and the one by which this node logs in there. In upper case.
 pub fn mechanisms(layers: &Layers, listener: &str) -> BTreeSet<String> {
-    let offered = words(layers, &format!("{}sasl.enabled.mechanisms", listener_prefix(listener)));
+    let offered = enabled_mechanisms(layers, listener);
     let peers = [PeerListener::of_brokers(layers), PeerListener::of_controllers(layers)];
     let own =
         peers.iter().filter(|peer| peer.name == listener && layers.is_set(peer.mechanism_key));

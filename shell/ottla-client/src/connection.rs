@@ -146,8 +146,17 @@ impl<E: Env> Connection<E> {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
-        let connection = Self::open_without_login(env, peer, options, security).await?;
-        connection.authenticate(security).await
+        let mut may_repeat = true;
+        loop {
+            let connection = Self::open_without_login(env, peer, options, security).await?;
+            match connection.authenticate(security).await {
+                // A ticket from the file of `kinit` may be older than the broker's key.
+                Err(_) if may_repeat && login::needs_new_ticket(security, peer.address) => {
+                    may_repeat = false
+                }
+                outcome => return outcome,
+            }
+        }
     }
 
     async fn open_without_login(
@@ -268,7 +277,8 @@ impl<E: Env> Connection<E> {
         if self.is_failed() || !self.is_spent() {
             return Ok(());
         }
-        self.begin_session(security).await
+        // The broker may be in the middle of the login, where it takes neither requests nor another handshake.
+        self.begin_session(security).await.inspect_err(|error| self.waiting.fail(error.clone()))
     }
 
     /// The address it was opened with.

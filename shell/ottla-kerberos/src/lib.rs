@@ -29,6 +29,7 @@ pub use initiator::{InitiatorStep, TicketInitiator};
 pub use kdc::TicketError;
 pub use login::{KerberosLogin, LoginStart};
 pub use replays::ReplayCache;
+pub use rules::{RULES_KEY, RulesSetting};
 pub use service::{ServicePrincipal, ServiceSettings};
 
 /// The name of the SASL mechanism.

@@ -47,12 +47,11 @@ enum KeySource {
     Keytab {
         path: PathBuf,
         client: Principal,
+        /// With `useTicketCache=true`, the file of tickets that is tried first, as in Java.
+        cache: Option<PathBuf>,
     },
     /// `kinit` may replace the file at any time, so each login reads it.
-    Cache {
-        path: PathBuf,
-        client: Option<Principal>,
-    },
+    Cache { path: PathBuf, client: Option<Principal> },
 }
 
 #[derive(Default)]
@@ -64,11 +63,16 @@ struct HeldTickets {
     /// The KDC's last refusal for each host, and until when it is repeated. Nodes retry many times in a second.
     failures: BTreeMap<String, (TicketError, MonoTime)>,
     refused_keys: Option<RefusedKeys>,
+    /// The keys with which the last ticket-granting ticket was obtained.
+    accepted_keys: Option<PrincipalKeys>,
+    /// The last usable content of the file of tickets. Its client stays the client of this login.
+    cache: Option<Arc<TicketCache>>,
     has_had_ticket: bool,
 }
 
 /// A keytab may arrive some time after its key has changed at the KDC. Each attempt with the old key counts as a wrong password, and a few
-/// lock the principal for all its users. So those keys are sent again only after a growing pause, in case the KDC was a replica that lagged.
+/// lock the principal for all its users. So refused keys are sent again only after a growing pause, in case the KDC was a replica that lagged.
+/// Keys that it has accepted before are old, and not early, so they get the longest pause at once.
 struct RefusedKeys {
     keys: PrincipalKeys,
     pause: Duration,
@@ -107,10 +111,15 @@ impl KerberosLogin {
                 let usable = PrincipalKeys::read(disk, &path, &client)
                     .and_then(|_| realms.kdcs(&client.realm));
                 match usable {
-                    Ok(_) => KeySource::Keytab { path, client },
+                    Ok(_) => {
+                        let cache = cache_path(disk, module, &realms)
+                            .ok()
+                            .filter(|_| is_on("useTicketCache"));
+                        KeySource::Keytab { path, client, cache }
+                    }
                     // One file may serve both a program with a keytab and a person with `kinit`.
                     Err(_) if is_on("useTicketCache") => KeySource::Cache {
-                        path: cache_path(module, &realms)?,
+                        path: cache_path(disk, module, &realms)?,
                         client: Some(client),
                     },
                     Err(fault) => return Err(fault),
@@ -122,7 +131,7 @@ impl KerberosLogin {
                         .to_owned(),
                 );
             }
-            (_, client) => KeySource::Cache { path: cache_path(module, &realms)?, client },
+            (_, client) => KeySource::Cache { path: cache_path(disk, module, &realms)?, client },
         };
         let service_name =
             service_name.or(module.option("serviceName")).unwrap_or("kafka").to_owned();
@@ -154,13 +163,7 @@ impl KerberosLogin {
     /// If there is no ticket for it.
     pub async fn start<E: Env>(&self, env: &E, host: &str) -> Result<LoginStart, TicketError> {
         let settings = &self.0.settings;
-        let (client, cache) = match &settings.source {
-            KeySource::Keytab { client, .. } => (client.clone(), None),
-            KeySource::Cache { path, client } => {
-                let cache = read_cache(env, path, client.as_ref()).await?;
-                (cache.client.clone(), Some(cache))
-            }
-        };
+        let (client, cache) = self.client_and_cache(env).await?;
         let name = host.trim_end_matches('.').to_ascii_lowercase();
         let realm = settings
             .realms
@@ -186,7 +189,7 @@ impl KerberosLogin {
                 match find() {
                     Some(credential) => credential,
                     None => {
-                        self.ask_in_turn(env, host, (&client, &service), cache.as_ref()).await?
+                        self.ask_in_turn(env, host, (&client, &service), cache.as_deref()).await?
                     }
                 }
             }
@@ -207,6 +210,44 @@ impl KerberosLogin {
     /// Notes that this broker has refused a ticket that was not new, so that the next login there gets another.
     pub fn refused(&self, host: &str) {
         self.0.held.lock().refusing_hosts.insert(host.to_owned());
+    }
+
+    /// Whether this broker has refused a ticket, and none has been obtained since.
+    pub fn needs_new_ticket(&self, host: &str) -> bool {
+        self.0.held.lock().refusing_hosts.contains(host)
+    }
+
+    /// Whether the last request to the KDC for some broker has failed.
+    pub fn lacks_ticket(&self) -> bool {
+        !self.0.held.lock().failures.is_empty()
+    }
+
+    /// The client, and the tickets of `kinit` if this login is to use them.
+    async fn client_and_cache<E: Env>(
+        &self,
+        env: &E,
+    ) -> Result<(Principal, Option<Arc<TicketCache>>), TicketError> {
+        match &self.0.settings.source {
+            KeySource::Keytab { client, cache: None, .. } => Ok((client.clone(), None)),
+            KeySource::Keytab { client, cache: Some(path), .. } => {
+                let read = read_cache(env, path, Some(client)).await.ok();
+                let usable = read.filter(|cache| granting_ticket(cache, env.wall_ms()).is_some());
+                Ok((client.clone(), usable.map(Arc::new)))
+            }
+            // A `kinit` for another user must not change the user of a running program.
+            KeySource::Cache { path, client } => {
+                let last = self.0.held.lock().cache.clone();
+                let wanted = last.as_ref().map(|last| &last.client).or(client.as_ref());
+                let cache = match read_cache(env, path, wanted).await {
+                    Ok(read) => Arc::new(read),
+                    Err(error) => last
+                        .filter(|last| granting_ticket(last, env.wall_ms()).is_some())
+                        .ok_or(error)?,
+                };
+                self.0.held.lock().cache = Some(Arc::clone(&cache));
+                Ok((cache.client.clone(), Some(cache)))
+            }
+        }
     }
 
     async fn ask_in_turn<E: Env>(
@@ -234,6 +275,7 @@ impl KerberosLogin {
         match &outcome {
             Ok(credential) => {
                 held.has_had_ticket = true;
+                held.failures.remove(host);
                 held.refusing_hosts.remove(host);
                 held.add(names, credential, env.wall_ms());
             }
@@ -252,19 +294,16 @@ impl KerberosLogin {
     ) -> Result<Credential, TicketError> {
         let kdc = KdcClient { env, realms: &self.0.settings.realms, next_kdc: &self.0.next_kdc };
         let granting = Principal::ticket_granting(&client.realm, &client.realm);
+        if let Some(ticket) = cache.and_then(|cache| granting_ticket(cache, env.wall_ms())) {
+            return kdc.service_ticket(ticket.clone(), service).await;
+        }
         let path = match &self.0.settings.source {
             KeySource::Keytab { path, .. } => path.clone(),
             KeySource::Cache { path, .. } => {
-                let ticket = cache
-                    .and_then(|cache| cache.find(&granting))
-                    .filter(|one| env.wall_ms() < one.end_ms);
-                let expired = || {
-                    TicketError::Refused(format!(
-                        "the ticket of {client} in {} has expired, or has no AES key; run kinit",
-                        path.display()
-                    ))
-                };
-                return kdc.service_ticket(ticket.ok_or_else(expired)?.clone(), service).await;
+                return Err(TicketError::Refused(format!(
+                    "the ticket of {client} in {} has expired, or has no AES key; run kinit",
+                    path.display()
+                )));
             }
         };
         // A new ticket ends with the ticket-granting ticket, so one that is about to end is of little use.
@@ -307,9 +346,15 @@ impl KerberosLogin {
             _ => KEY_PAUSE_MIN,
         };
         let outcome = kdc.first_ticket(client, &keys).await;
-        if outcome.as_ref().err() == Some(&outdated) {
-            self.0.held.lock().refused_keys =
-                Some(RefusedKeys { keys, pause, until: kdc.env.now() + pause });
+        let mut held = self.0.held.lock();
+        match &outcome {
+            Ok(_) => held.accepted_keys = Some(keys),
+            Err(error) if *error == outdated => {
+                let pause =
+                    if held.accepted_keys.as_ref() == Some(&keys) { KEY_PAUSE_MAX } else { pause };
+                held.refused_keys = Some(RefusedKeys { keys, pause, until: kdc.env.now() + pause });
+            }
+            Err(_) => {}
         }
         outcome
     }
@@ -331,7 +376,16 @@ impl HeldTickets {
     }
 }
 
-fn cache_path(module: &LoginModule, realms: &RealmSettings) -> Result<PathBuf, String> {
+fn granting_ticket(cache: &TicketCache, now_ms: i64) -> Option<&Credential> {
+    let realm = &cache.client.realm;
+    cache.find(&Principal::ticket_granting(realm, realm)).filter(|one| now_ms < one.end_ms)
+}
+
+fn cache_path(
+    disk: &impl Disk,
+    module: &LoginModule,
+    realms: &RealmSettings,
+) -> Result<PathBuf, String> {
     let variable = std::env::var("KRB5CCNAME").ok().filter(|name| !name.is_empty());
     let name = module
         .option("ticketCache")
@@ -339,8 +393,16 @@ fn cache_path(module: &LoginModule, realms: &RealmSettings) -> Result<PathBuf, S
         .or(realms.default_cache())
         .unwrap_or("/tmp/krb5cc_%{uid}");
     let user_id = ottla_env::os::user_id().to_string();
-    let name =
-        name.replace("%{uid}", &user_id).replace("%{euid}", &user_id).replace("%{TEMP}", "/tmp");
+    let mut name = name.replace("%{TEMP}", "/tmp");
+    for token in ["%{uid}", "%{euid}", "%{USERID}"] {
+        name = name.replace(token, &user_id);
+    }
+    if name.contains("%{username}") {
+        let user = user_name(disk, &user_id).ok_or_else(|| {
+            format!("cannot tell the user's name for {name}; name the file in KRB5CCNAME")
+        })?;
+        name = name.replace("%{username}", &user);
+    }
     match name.split_once(':') {
         Some((kind, _)) if ["KEYRING", "KCM", "DIR", "API", "MEMORY"].contains(&kind) => {
             Err(format!(
@@ -349,6 +411,15 @@ fn cache_path(module: &LoginModule, realms: &RealmSettings) -> Result<PathBuf, S
         }
         _ => Ok(file_path(&name)),
     }
+}
+
+/// A static binary cannot ask a directory service, so the name of its users comes from the environment.
+fn user_name(disk: &impl Disk, user_id: &str) -> Option<String> {
+    let users = disk.read_file(Path::new("/etc/passwd"), CACHE_BYTES_MAX).unwrap_or_default();
+    let users = String::from_utf8_lossy(&users);
+    let line = users.lines().find(|line| line.split(':').nth(2) == Some(user_id));
+    let listed = line.and_then(|line| line.split(':').next()).map(str::to_owned);
+    listed.or_else(|| std::env::var("USER").ok())
 }
 
 async fn read_cache<E: Env>(
@@ -373,7 +444,7 @@ async fn read_cache<E: Env>(
         ))),
         (Some(cache), Some(wanted)) if cache.client != *wanted => {
             Err(TicketError::Refused(format!(
-                "{name} has the tickets of {}; run `kinit {wanted}`, or correct `principal`",
+                "{name} has the tickets of {}; this login is that of {wanted}, so run `kinit {wanted}`",
                 cache.client
             )))
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ottla_env::Disk;
+use ottla_env::{Disk, FileKind};
 use ottla_sasl::jaas;
 
 /// The values of each setting in their order, by its path, as in `realms/EXAMPLE.COM/kdc`. Where one value is needed, the first counts.
@@ -62,9 +62,9 @@ impl RealmSettings {
                     listed.map_err(|error| format!("cannot list {}: {error}", path.display()))?
                 }
             };
-            let mut names = Vec::from_iter(
-                entries.into_iter().map(|entry| entry.name).filter(|name| is_included(name)),
-            );
+            let files = entries.into_iter().filter(|entry| entry.kind != FileKind::Dir);
+            let mut names =
+                Vec::from_iter(files.map(|entry| entry.name).filter(|name| is_included(name)));
             names.sort_unstable();
             names.iter().try_for_each(|name| settings.add_file(disk, &path.join(name), files_left))
         };

@@ -7,8 +7,15 @@ use crate::principal::Principal;
 /// The first rule that applies decides.
 pub(crate) struct NameRules {
     rules: Vec<NameRule>,
-    text: String,
+    setting: RulesSetting,
     default_realm: String,
+}
+
+/// The value of `sasl.kerberos.principal.to.local.rules`, and the key that has it, which may be that of one listener.
+#[derive(Clone, PartialEq)]
+pub struct RulesSetting {
+    pub key: String,
+    pub value: String,
 }
 
 enum NameRule {
@@ -33,32 +40,33 @@ struct Substitution {
     is_global: bool,
 }
 
-pub(crate) const RULES_KEY: &str = "sasl.kerberos.principal.to.local.rules";
+pub const RULES_KEY: &str = "sasl.kerberos.principal.to.local.rules";
 
 impl NameRules {
-    /// As in Kafka, each comma ends a rule.
     pub(crate) fn parse(list: &str, default_realm: &str) -> Result<NameRules, String> {
-        let rule = |text: &str| {
-            parse_rule(text).map_err(|fault| format!("{RULES_KEY}: {text:?}: {fault}"))
-        };
-        let rules: Vec<NameRule> = list
+        NameRules::of(&RulesSetting { key: RULES_KEY.into(), value: list.into() }, default_realm)
+    }
+
+    /// As in Kafka, each comma ends a rule.
+    pub(crate) fn of(setting: &RulesSetting, default_realm: &str) -> Result<NameRules, String> {
+        let RulesSetting { key, value } = setting;
+        let rule =
+            |text: &str| parse_rule(text).map_err(|fault| format!("{key}: {text:?}: {fault}"));
+        let rules: Vec<NameRule> = value
             .split(',')
             .map(str::trim)
             .filter(|text| !text.is_empty())
             .map(rule)
             .collect::<Result<_, _>>()?;
         if rules.is_empty() {
-            return Err(format!("{RULES_KEY} has no rule, so nobody could log in; write DEFAULT"));
+            return Err(format!("{key} has no rule, so nobody could log in; write DEFAULT"));
         }
-        Ok(NameRules {
-            rules,
-            text: list.trim().to_owned(),
-            default_realm: default_realm.to_owned(),
-        })
+        Ok(NameRules { rules, setting: setting.clone(), default_realm: default_realm.to_owned() })
     }
 
     /// A rule that fails ends the search, because a later one may name another user.
     pub(crate) fn user_of(&self, principal: &Principal) -> Result<String, String> {
+        let RulesSetting { key, value } = &self.setting;
         let parts = Vec::from_iter(
             [&principal.realm].into_iter().chain(&principal.components).map(String::as_str),
         );
@@ -84,10 +92,7 @@ impl NameRules {
                 }
                 Err(fault) => fault.to_owned(),
             };
-            return Err(format!(
-                "rule {} of {RULES_KEY} fails for {principal}: {fault}",
-                index + 1
-            ));
+            return Err(format!("rule {} of {key} fails for {principal}: {fault}", index + 1));
         }
         // The advice keeps the present rules, and gives the new realm other names. Its `kafka` must not become this realm's super user.
         let count = principal.components.len();
@@ -98,8 +103,8 @@ impl NameRules {
             format!("-{}", realm.to_lowercase())
         };
         Err(format!(
-            "no rule maps {principal} to a user; to admit such principals of its realm, set {RULES_KEY} to {},RULE:[{count}:$1@$0](.*@{})s/@.*/{suffix}/",
-            self.text,
+            "no rule maps {principal} to a user; to admit such principals of its realm, set {key} to {},RULE:[{count}:$1@$0](.*@{})s/@.*/{suffix}/",
+            value.trim(),
             realm.replace('.', "[.]")
         ))
     }

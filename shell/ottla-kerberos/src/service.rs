@@ -13,7 +13,7 @@ use crate::keytab::{PrincipalKeys, keytab_of};
 use crate::principal::Principal;
 use crate::realms::RealmSettings;
 use crate::replays::ReplayCache;
-use crate::rules::NameRules;
+use crate::rules::{NameRules, RulesSetting};
 
 pub struct ServicePrincipal {
     settings: ServiceSettings,
@@ -27,20 +27,20 @@ pub struct ServicePrincipal {
 pub struct ServiceSettings {
     principal: Principal,
     keytab: PathBuf,
-    rules: String,
+    rules: RulesSetting,
     default_realm: String,
     skew_ms: i64,
 }
 
 impl ServiceSettings {
-    /// Takes the options of Java's `Krb5LoginModule`, and the value of `sasl.kerberos.principal.to.local.rules`. Reads `krb5.conf`.
+    /// Takes the options of Java's `Krb5LoginModule`. Reads `krb5.conf`.
     ///
     /// # Errors
     /// If an option is missing, or `krb5.conf` cannot be read.
     pub fn read(
         disk: &impl Disk,
         module: &LoginModule,
-        rules: &str,
+        rules: RulesSetting,
     ) -> Result<ServiceSettings, String> {
         let realms = RealmSettings::of_process(disk)?;
         let keytab = keytab_of(module).ok_or("it needs useKeyTab=true and keyTab=\"PATH\"")?;
@@ -51,9 +51,22 @@ impl ServiceSettings {
             default_realm: realms.default_realm().unwrap_or(&principal.realm).to_owned(),
             principal,
             keytab,
-            rules: rules.to_owned(),
+            rules,
             skew_ms: realms.clock_skew_ms()?,
         })
+    }
+
+    /// The user of the service's own principal.
+    ///
+    /// # Errors
+    /// If the rules are invalid, or give it none.
+    pub fn own_user(&self) -> Result<String, String> {
+        NameRules::of(&self.rules, &self.default_realm)?.user_of(&self.principal)
+    }
+
+    #[must_use]
+    pub fn with_rules(&self, rules: RulesSetting) -> ServiceSettings {
+        ServiceSettings { rules, ..self.clone() }
     }
 }
 
@@ -63,7 +76,7 @@ impl ServicePrincipal {
     /// # Errors
     /// If a rule is invalid, or the keytab has no usable key for the principal.
     pub fn open(disk: &impl Disk, settings: ServiceSettings) -> Result<ServicePrincipal, String> {
-        let rules = NameRules::parse(&settings.rules, &settings.default_realm)?;
+        let rules = NameRules::of(&settings.rules, &settings.default_realm)?;
         let keys = PrincipalKeys::read(disk, &settings.keytab, &settings.principal)?;
         Ok(ServicePrincipal {
             settings,
@@ -75,12 +88,6 @@ impl ServicePrincipal {
 
     pub fn settings(&self) -> &ServiceSettings {
         &self.settings
-    }
-
-    /// # Errors
-    /// If the rules give this principal no user, so that nodes could not log in with it.
-    pub fn check_own_user(&self) -> Result<(), String> {
-        self.rules.user_of(&self.settings.principal).map(drop)
     }
 
     /// Reads the keytab again, and waits for the disk. Returns whether the keys have changed.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use ottla_config::{Layers, secured};
 use ottla_env::{Disk, Env};
 use ottla_kerberos::{
-    AcceptorStep, GSSAPI, ReplayCache, ServicePrincipal, ServiceSettings, TicketRefusal,
+    AcceptorStep, GSSAPI, RULES_KEY, ReplayCache, RulesSetting, ServicePrincipal, ServiceSettings,
+    TicketRefusal,
 };
 use ottla_sasl::jaas::{self, LoginModule};
 use parking_lot::Mutex;
@@ -31,13 +32,22 @@ impl KerberosListeners {
     }
 
     /// Follows the listener's settings and its keytab. Waits for the disk. After an error the listener keeps what it had.
+    ///
+    /// `has_nodes` says that nodes log in at this listener by Kerberos. A controller stores settings without asking the node, so
+    /// rules that [`check_stored_rules`] refuses may arrive here. The rules of the node's file then apply, as after a restart.
     pub(super) fn load(
         &self,
         disk: &impl Disk,
         layers: &Layers,
         listener: &str,
+        has_nodes: bool,
     ) -> Result<(), String> {
-        let settings = service_settings(disk, layers, listener)?;
+        let mut settings = service_settings(disk, layers, listener)?;
+        let checked =
+            if has_nodes { check_stored_rules(&settings, layers, listener) } else { Ok(()) };
+        if checked.is_err() {
+            settings = settings.with_rules(static_rules(layers, listener));
+        }
         let has_changed = match self.service(listener) {
             Some(service) if *service.settings() == settings => service.reload(disk)?,
             _ => {
@@ -50,7 +60,7 @@ impl KerberosListeners {
                 "listener {listener} uses its changed keytab and Kerberos settings for new logins"
             );
         }
-        Ok(())
+        checked
     }
 
     fn service(&self, listener: &str) -> Option<Arc<ServicePrincipal>> {
@@ -58,8 +68,7 @@ impl KerberosListeners {
     }
 }
 
-/// Like [`KerberosListeners::load`], but it changes nothing. `has_nodes` says that nodes log in at this listener by Kerberos. Rules that
-/// shut them out are refused, because the cluster could then not even take the change back.
+/// Like [`KerberosListeners::load`], but it changes nothing.
 pub(super) fn try_settings(
     disk: &impl Disk,
     layers: &Layers,
@@ -67,20 +76,62 @@ pub(super) fn try_settings(
     has_nodes: bool,
 ) -> Result<(), String> {
     let service = ServicePrincipal::open(disk, service_settings(disk, layers, listener)?)?;
-    match service.check_own_user() {
-        Err(fault) if has_nodes => Err(format!("nodes log in to each other here, but {fault}")),
-        _ => Ok(()),
+    if has_nodes { check_stored_rules(service.settings(), layers, listener) } else { Ok(()) }
+}
+
+/// Checks the rules with which a node starts, for a listener at which its peers log in by Kerberos.
+pub(super) fn check_own_user(
+    disk: &impl Disk,
+    layers: &Layers,
+    listener: &str,
+) -> Result<(), String> {
+    let user = service_settings(disk, layers, listener)?.own_user();
+    user.map(drop).map_err(|fault| format!("{NODES_LOG_IN}, but {fault}"))
+}
+
+/// Stored rules must give the node's principal the same user as the rules of its file.
+///
+/// The nodes' rights belong to that user. With another user, or none, the cluster works until the nodes connect again, and can then
+/// not even take the change back.
+fn check_stored_rules(
+    settings: &ServiceSettings,
+    layers: &Layers,
+    listener: &str,
+) -> Result<(), String> {
+    let Ok(expected) = settings.with_rules(static_rules(layers, listener)).own_user() else {
+        return Ok(());
+    };
+    match settings.own_user() {
+        Ok(user) if user == expected => Ok(()),
+        Ok(user) => Err(format!(
+            "{NODES_LOG_IN} as User:{expected}, but {} would make them User:{user}; begin with a rule that keeps their name, or change the rules and super.users in the nodes' files",
+            name_rules(layers, listener).key
+        )),
+        Err(fault) => Err(format!("{NODES_LOG_IN}, but {fault}")),
     }
 }
+
+const NODES_LOG_IN: &str = "nodes log in to each other here";
 
 /// Whether the listener has a login module of Kerberos.
 pub(super) fn has_module(layers: &Layers, listener: &str) -> bool {
     module(layers, listener).is_ok_and(|module| module.serves(GSSAPI))
 }
 
-pub(super) fn name_rules(layers: &Layers, listener: &str) -> String {
-    secured::sasl_text(layers, listener, GSSAPI, "sasl.kerberos.principal.to.local.rules")
-        .unwrap_or_default()
+/// The rules without the values that the cluster has stored. They decide on the node's own user.
+pub(super) fn static_rules(layers: &Layers, listener: &str) -> RulesSetting {
+    name_rules(&layers.with_dynamic(BTreeMap::new(), BTreeMap::new()), listener)
+}
+
+fn name_rules(layers: &Layers, listener: &str) -> RulesSetting {
+    let own_keys = [
+        secured::mechanism_key(listener, GSSAPI, RULES_KEY),
+        format!("{}{RULES_KEY}", secured::listener_prefix(listener)),
+    ];
+    RulesSetting {
+        key: own_keys.into_iter().find(|key| layers.is_set(key)).unwrap_or(RULES_KEY.to_owned()),
+        value: secured::sasl_text(layers, listener, GSSAPI, RULES_KEY).unwrap_or_default(),
+    }
 }
 
 fn service_settings(
@@ -89,7 +140,7 @@ fn service_settings(
     listener: &str,
 ) -> Result<ServiceSettings, String> {
     let settings =
-        ServiceSettings::read(disk, &module(layers, listener)?, &name_rules(layers, listener));
+        ServiceSettings::read(disk, &module(layers, listener)?, name_rules(layers, listener));
     settings.map_err(|fault| {
         format!(
             "GSSAPI: {fault}; see {}, or name other mechanisms in sasl.enabled.mechanisms",

@@ -118,13 +118,11 @@ impl Keyring {
         let mut faults = keyring.load(env, &config.layers);
         if faults.is_empty() && config.has_peers() {
             for name in keyring.kerberos_listeners(&config.layers) {
-                let tried = kerberos::try_settings(
-                    env.disk(),
-                    &config.layers,
-                    name,
-                    keyring.has_kerberos_nodes(name),
-                );
-                faults.extend(tried.err().map(|fault| format!("listener {name}: {fault}")));
+                if keyring.has_kerberos_nodes(name)
+                    && let Err(fault) = kerberos::check_own_user(env.disk(), &config.layers, name)
+                {
+                    faults.push(format!("listener {name}: {fault}"));
+                }
             }
         }
         faults.extend(super::node_users::check_client_ids(config, &keyring).err());
@@ -211,11 +209,14 @@ impl Keyring {
             .collect()
     }
 
+    /// A node without peers may name GSSAPI, which is Kafka's default, as the mechanism of nodes, and have no keytab.
     fn kerberos_listeners(&self, layers: &Layers) -> Vec<&String> {
-        self.issuers
-            .keys()
-            .filter(|name| secured::mechanisms(layers, name).contains(GSSAPI))
-            .collect()
+        let has_kerberos = |name: &&String| {
+            secured::enabled_mechanisms(layers, name).iter().any(|one| one == GSSAPI)
+                || self.has_kerberos_nodes(name)
+                    && secured::mechanisms(layers, name).contains(GSSAPI)
+        };
+        self.issuers.keys().filter(has_kerberos).collect()
     }
 
     fn has_kerberos_nodes(&self, listener: &str) -> bool {
@@ -317,14 +318,16 @@ impl Keyring {
             Ok((_, security)) => Connection::open_to_node(env, address, options, security).await,
             Err(fault) => Err(Error::Invalid(fault.clone())),
         };
-        let has_kerberos = matches!(
-            &keys.peers[role as usize],
-            Ok((_, ClientSecurity { token: Some(TokenLogin::Kerberos(_)), .. }))
-        );
+        // A KDC that is away looks like a lost connection.
+        let lacks_ticket = || match &keys.peers[role as usize] {
+            Ok((_, ClientSecurity { token: Some(TokenLogin::Kerberos(login)), .. })) => {
+                login.lacks_ticket()
+            }
+            _ => false,
+        };
         if let Err(error) = &opened
             && (matches!(error, Error::Invalid(_) | Error::Answer { .. })
-                // A KDC that is away looks like a lost connection.
-                || has_kerberos && matches!(error, Error::Disconnected { .. }))
+                || matches!(error, Error::Disconnected { .. }) && lacks_ticket())
         {
             let listener = &self.peers[role as usize].name;
             self.warn(
@@ -373,17 +376,18 @@ impl Keyring {
         for (name, issuer) in self.offered_issuers(layers) {
             faults.extend(issuer.as_ref().err().map(|fault| (name, fault.clone())));
         }
-        for name in self.kerberos_listeners(layers) {
-            faults.extend(
-                self.kerberos.load(env.disk(), layers, name).err().map(|fault| (name, fault)),
-            );
-        }
         for (name, (_, tls)) in &keys.listeners {
             if tls.expires_at_ms() < env.wall_ms() {
                 self.warn(env, format!("the certificate of listener {name} has expired; renew it"));
             }
         }
         *self.keys.lock() = Arc::new(keys);
+        // This needs the node's own logins, which have just been stored.
+        for name in self.kerberos_listeners(layers) {
+            let loaded =
+                self.kerberos.load(env.disk(), layers, name, self.has_kerberos_nodes(name));
+            faults.extend(loaded.err().map(|fault| (name, fault)));
+        }
         faults.iter().map(|(name, fault)| format!("listener {name}: {fault}")).collect()
     }
 }

@@ -144,7 +144,7 @@ pub(crate) fn check(
 /// `None` for a certificate, and for a token whose claims are not known.
 fn user_of(config: &BrokerConfig, own: &OwnLogin<'_>) -> Option<String> {
     if let Some(TokenLogin::Kerberos(login)) = &own.security.token {
-        return login.user(&kerberos::name_rules(&config.layers, &own.listener.name));
+        return login.user(&kerberos::static_rules(&config.layers, &own.listener.name).value);
     }
     match &own.security.login {
         Some(login) => Some(login.user.clone()),

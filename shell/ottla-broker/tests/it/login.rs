@@ -216,6 +216,20 @@ async fn mistakes_prevent_the_start<E: Env>(place: Place<E>) {
 }
 
 #[test]
+fn a_node_without_peers_needs_no_keytab_for_the_default_mechanism_of_nodes() {
+    on_sim(async |place| {
+        let settings = [
+            ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
+            ("inter.broker.listener.name", "PLAINTEXT"),
+            ("sasl.enabled.mechanisms", "PLAIN"),
+            ("sasl.mechanism.inter.broker.protocol", "GSSAPI"),
+            ("sasl.jaas.config", "a.PlainLoginModule required user_a=\"b\";"),
+        ];
+        place.try_start(&settings).await.unwrap().broker.shutdown().await;
+    });
+}
+
+#[test]
 fn users_log_in_by_plain() {
     everywhere!(users_log_in);
 }

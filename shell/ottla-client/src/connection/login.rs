@@ -23,6 +23,15 @@ use crate::security::{ClientSecurity, TokenLogin};
 /// Random bytes of the client's nonce.
 const NONCE_BYTES: usize = 26;
 
+/// Whether the broker has refused a Kerberos ticket that was not new.
+pub(super) fn needs_new_ticket(security: &ClientSecurity, address: &str) -> bool {
+    matches!(&security.token, Some(TokenLogin::Kerberos(login)) if login.needs_new_ticket(host_of(address)))
+}
+
+fn host_of(address: &str) -> &str {
+    host_and_port(address).map_or(address, |(host, _)| host)
+}
+
 impl<E: Env> Connection<E> {
     /// Logs in, while no other request is in flight. Returns the lifetime of the session in milliseconds; 0 if it has no end.
     pub(super) async fn log_in(&self, security: &ClientSecurity) -> Result<i64> {
@@ -87,7 +96,7 @@ impl<E: Env> Connection<E> {
     }
 
     async fn show_ticket(&self, login: &KerberosLogin) -> Result<i64> {
-        let host = host_and_port(&self.address).map_or(&*self.address, |(host, _)| host);
+        let host = host_of(&self.address);
         let unavailable =
             |reason| Error::Disconnected { address: self.address.to_string(), reason };
         self.choose(GSSAPI).await?;

@@ -79,7 +79,10 @@ pub(super) fn read(flags: &ScriptFlags) -> ScriptOutcome<ScriptProperties> {
 /// librdkafka's default mechanism is GSSAPI. Without a keytab, it takes the tickets of `kinit`.
 fn translate_kerberos(properties: &mut ScriptProperties) {
     let principal = properties.0.remove("sasl.kerberos.principal");
-    if let Some(keytab) = properties.0.remove("sasl.kerberos.keytab") {
+    let keytab = properties.0.remove("sasl.kerberos.keytab");
+    let is_kerberos =
+        properties.text("sasl.mechanism").is_none_or(|name| name.eq_ignore_ascii_case("GSSAPI"));
+    if is_kerberos && let Some(keytab) = keytab {
         let login = format!(
             "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab={} principal={};",
             quoted(&keytab),
