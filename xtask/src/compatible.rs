@@ -1,7 +1,7 @@
 //! `cargo xtask compatible`: checks that programs written for a release still compile with the current crates.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
@@ -56,14 +56,26 @@ fn libraries() -> Result<Vec<String>, String> {
     }
     let text = String::from_utf8_lossy(&built.stdout);
     let messages: Vec<Value> = text.lines().flat_map(serde_json::from_str).collect();
+    let files_of = |message: &Value| -> Vec<PathBuf> {
+        let names = message["filenames"].as_array().into_iter().flatten();
+        names.filter_map(Value::as_str).map(PathBuf::from).collect()
+    };
     let flag = |name: &&str| {
         let name = name.replace('-', "_");
         let of_crate = messages.iter().filter(|message| message["target"]["name"] == name);
-        let mut files = of_crate.filter_map(|message| message["filenames"][0].as_str());
-        let file = files.find(|file| file.ends_with(".rlib"));
-        Ok(format!("--extern={name}={}", file.ok_or(format!("cargo did not build {name}"))?))
+        let mut files = of_crate.flat_map(files_of);
+        let file = files.find(|file| file.extension().is_some_and(|ending| ending == "rmeta"));
+        Ok(format!(
+            "--extern={name}={}",
+            file.ok_or(format!("cargo did not build {name}"))?.display()
+        ))
     };
-    CRATES.iter().chain(&LIBRARIES).map(flag).collect()
+    // Cargo keeps each crate in a folder of its own.
+    let files = messages.iter().flat_map(files_of);
+    let folders: BTreeSet<String> = files
+        .filter_map(|file| Some(format!("-Ldependency={}", file.parent()?.display())))
+        .collect();
+    CRATES.iter().chain(&LIBRARIES).map(flag).chain(folders.into_iter().map(Ok)).collect()
 }
 
 /// Compiles the example programs of a release. Most releases have the same programs, so `compiled` remembers the texts that have
@@ -87,7 +99,6 @@ fn compile_programs(
             }
             let mut rustc = Command::new("rustc");
             rustc.args(["--edition=2024", "--emit=metadata", "--cap-lints=allow", kind]);
-            rustc.arg(format!("-Ldependency={}/debug/deps", harness::target().display()));
             rustc.args(libraries).arg("--out-dir").arg(files).arg(program.path());
             if !rustc.status().map_err(|error| format!("rustc: {error}"))?.success() {
                 return Err(format!(
