@@ -43,6 +43,8 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, BatchError> {
     let output = Vec::with_capacity(input.len() / 2 + 64);
     let mut encoder = FrameEncoder::with_frame_info(frame, output);
     encoder.write_all(input).map_err(|_| corrupt())?;
+    // Otherwise a frame of one block would get the size of its content, which Kafka does not write.
+    encoder.flush().map_err(|_| corrupt())?;
     encoder.finish().map_err(|_| corrupt())
 }
 
