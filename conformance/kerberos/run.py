@@ -239,6 +239,7 @@ def check_cluster(folder, kdc, ann):
             kdc.admin(f"ktadd -k {keytab} -e {TYPES[1]}:normal node/localhost")
         check_late_keytab(folder, kdc, local(brokers))
         check_rules_from_controller(nodes, own, flags)
+        check_hanging_kdc(folder, flags)
         check_other_kinit(folder, kdc, local(brokers), ann)
         assert sorted(ottla(f"consume load --from-beginning --exit {flags}").splitlines(keepends=True)) == sorted(sent)
         ottla(f"cluster health {flags}")
@@ -254,6 +255,18 @@ def check_rules_from_controller(nodes, own, flags):
     ottla(f"kafka-configs --bootstrap-controller {controllers} --command-config {own} --alter --entity-type brokers --entity-name 1 --add-config {key}=[RULE:[2:$1_$2],DEFAULT]")
     assert nodes[0].line("the old ones stay: .* would make them User:node_localhost")
     ottla(f"config unset --broker 1 {key} {flags}")
+    assert "to the service node, and not" in ottla(f"config set --broker 1 sasl.kerberos.service.name=mistyped {flags}", code=1)
+
+
+def check_hanging_kdc(folder, flags):
+    """The time that the first KDC wastes must not count against the brokers."""
+    (folder / "more" / "old").mkdir(parents=True)
+    (folder / "more" / "link").symlink_to("old")
+    with socket.create_server(("127.0.0.1", 0)) as hanging:
+        realms = f"[realms]\n{REALM} = {{\nkdc = 127.0.0.1:{hanging.getsockname()[1]}\n}}\n"
+        (folder / "two.conf").write_text(f"includedir {folder}/more\n{realms}include {os.environ['KRB5_CONFIG']}\n")
+        line = [os.environ["OTTLA"], *f"cluster health {flags}".split()]
+        subprocess.run(line, env=os.environ | {"KRB5_CONFIG": str(folder / "two.conf")}, stdout=subprocess.DEVNULL, timeout=LIMIT_SECONDS, check=True)
 
 
 def check_other_kinit(folder, kdc, brokers, ann):

@@ -63,8 +63,8 @@ struct HeldTickets {
     /// The KDC's last refusal for each host, and until when it is repeated. Nodes retry many times in a second.
     failures: BTreeMap<String, (TicketError, MonoTime)>,
     refused_keys: Option<RefusedKeys>,
-    /// The keys with which the last ticket-granting ticket was obtained.
-    accepted_keys: Option<PrincipalKeys>,
+    /// The keys with which the last ticket-granting ticket was obtained, or else those that the keytab had at the start.
+    settled_keys: Option<PrincipalKeys>,
     /// The last usable content of the file of tickets. Its client stays the client of this login.
     cache: Option<Arc<TicketCache>>,
     has_had_ticket: bool,
@@ -72,7 +72,7 @@ struct HeldTickets {
 
 /// A keytab may arrive some time after its key has changed at the KDC. Each attempt with the old key counts as a wrong password, and a few
 /// lock the principal for all its users. So refused keys are sent again only after a growing pause, in case the KDC was a replica that lagged.
-/// Keys that it has accepted before are old, and not early, so they get the longest pause at once.
+/// Keys that a working login has had before are old, and not early, so they get the longest pause at once.
 struct RefusedKeys {
     keys: PrincipalKeys,
     pause: Duration,
@@ -106,12 +106,14 @@ impl KerberosLogin {
             .transpose()?;
         let is_on =
             |name| module.option(name).is_some_and(|word| word.eq_ignore_ascii_case("true"));
+        let mut held = HeldTickets::default();
         let source = match (keytab_of(module), client) {
             (Some(path), Some(client)) => {
                 let usable = PrincipalKeys::read(disk, &path, &client)
-                    .and_then(|_| realms.kdcs(&client.realm));
+                    .and_then(|keys| realms.kdcs(&client.realm).map(|_| keys));
                 match usable {
-                    Ok(_) => {
+                    Ok(keys) => {
+                        held.settled_keys = Some(keys);
                         let cache = cache_path(disk, module, &realms)
                             .ok()
                             .filter(|_| is_on("useTicketCache"));
@@ -137,7 +139,7 @@ impl KerberosLogin {
             service_name.or(module.option("serviceName")).unwrap_or("kafka").to_owned();
         Ok(KerberosLogin(Arc::new(LoginState {
             settings: LoginSettings { source, service_name, realms },
-            held: Mutex::default(),
+            held: Mutex::new(held),
             asking: tokio::sync::Mutex::default(),
             next_kdc: AtomicUsize::new(0),
         })))
@@ -348,10 +350,13 @@ impl KerberosLogin {
         let outcome = kdc.first_ticket(client, &keys).await;
         let mut held = self.0.held.lock();
         match &outcome {
-            Ok(_) => held.accepted_keys = Some(keys),
+            Ok(_) => held.settled_keys = Some(keys),
             Err(error) if *error == outdated => {
-                let pause =
-                    if held.accepted_keys.as_ref() == Some(&keys) { KEY_PAUSE_MAX } else { pause };
+                let pause = if held.has_had_ticket && held.settled_keys.as_ref() == Some(&keys) {
+                    KEY_PAUSE_MAX
+                } else {
+                    pause
+                };
                 held.refused_keys = Some(RefusedKeys { keys, pause, until: kdc.env.now() + pause });
             }
             Err(_) => {}

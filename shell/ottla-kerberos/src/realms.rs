@@ -62,9 +62,13 @@ impl RealmSettings {
                     listed.map_err(|error| format!("cannot list {}: {error}", path.display()))?
                 }
             };
-            let files = entries.into_iter().filter(|entry| entry.kind != FileKind::Dir);
+            // A link may lead to a folder too.
+            let is_folder = |name: &String| {
+                disk.metadata(&path.join(name)).is_ok_and(|found| found.kind == FileKind::Dir)
+            };
+            let listed = entries.into_iter().map(|entry| entry.name);
             let mut names =
-                Vec::from_iter(files.map(|entry| entry.name).filter(|name| is_included(name)));
+                Vec::from_iter(listed.filter(|name| is_included(name) && !is_folder(name)));
             names.sort_unstable();
             names.iter().try_for_each(|name| settings.add_file(disk, &path.join(name), files_left))
         };

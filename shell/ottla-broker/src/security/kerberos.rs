@@ -34,7 +34,7 @@ impl KerberosListeners {
     /// Follows the listener's settings and its keytab. Waits for the disk. After an error the listener keeps what it had.
     ///
     /// `has_nodes` says that nodes log in at this listener by Kerberos. A controller stores settings without asking the node, so
-    /// rules that [`check_stored_rules`] refuses may arrive here. The rules of the node's file then apply, as after a restart.
+    /// settings that [`check_stored`] refuses may arrive here. Those of the node's file then apply, as after a restart.
     pub(super) fn load(
         &self,
         disk: &impl Disk,
@@ -42,12 +42,11 @@ impl KerberosListeners {
         listener: &str,
         has_nodes: bool,
     ) -> Result<(), String> {
-        let mut settings = service_settings(disk, layers, listener)?;
-        let checked =
-            if has_nodes { check_stored_rules(&settings, layers, listener) } else { Ok(()) };
-        if checked.is_err() {
-            settings = settings.with_rules(static_rules(layers, listener));
-        }
+        let checked = if has_nodes { check_stored(disk, layers, listener) } else { Ok(()) };
+        let settings = match checked {
+            Ok(()) => service_settings(disk, layers, listener)?,
+            Err(_) => service_settings(disk, &without_stored(layers), listener)?,
+        };
         let has_changed = match self.service(listener) {
             Some(service) if *service.settings() == settings => service.reload(disk)?,
             _ => {
@@ -75,8 +74,8 @@ pub(super) fn try_settings(
     listener: &str,
     has_nodes: bool,
 ) -> Result<(), String> {
-    let service = ServicePrincipal::open(disk, service_settings(disk, layers, listener)?)?;
-    if has_nodes { check_stored_rules(service.settings(), layers, listener) } else { Ok(()) }
+    ServicePrincipal::open(disk, service_settings(disk, layers, listener)?)?;
+    if has_nodes { check_stored(disk, layers, listener) } else { Ok(()) }
 }
 
 /// Checks the rules with which a node starts, for a listener at which its peers log in by Kerberos.
@@ -89,15 +88,35 @@ pub(super) fn check_own_user(
     user.map(drop).map_err(|fault| format!("{NODES_LOG_IN}, but {fault}"))
 }
 
-/// Stored rules must give the node's principal the same user as the rules of its file.
+/// Stored settings must leave the names with which this node logs in to its peers at this listener as they are in its file.
 ///
-/// The nodes' rights belong to that user. With another user, or none, the cluster works until the nodes connect again, and can then
-/// not even take the change back.
-fn check_stored_rules(
-    settings: &ServiceSettings,
-    layers: &Layers,
-    listener: &str,
-) -> Result<(), String> {
+/// With other names the cluster works until the nodes connect again, and can then not even take the change back.
+pub(super) fn check_stored_login(layers: &Layers, listener: &str) -> Result<(), String> {
+    let names = |layers: &Layers| {
+        let module = module(layers, listener).ok();
+        let option = |name| Some(module.as_ref()?.option(name)?.to_owned());
+        let service = secured::sasl_text(layers, listener, GSSAPI, "sasl.kerberos.service.name");
+        let service = service.or_else(|| option("serviceName")).unwrap_or("kafka".to_owned());
+        format!(
+            "as {} to the service {service}",
+            option("principal").unwrap_or("nobody".to_owned())
+        )
+    };
+    let expected = names(&without_stored(layers));
+    let stored = names(layers);
+    if expected == stored {
+        return Ok(());
+    }
+    Err(format!(
+        "{NODES_LOG_IN} {expected}, and not {stored}; change these names in the nodes' files"
+    ))
+}
+
+/// For the same reason, stored rules must give the node's principal the same user as the rules of its file. The nodes' rights belong
+/// to that user.
+fn check_stored(disk: &impl Disk, layers: &Layers, listener: &str) -> Result<(), String> {
+    check_stored_login(layers, listener)?;
+    let settings = service_settings(disk, layers, listener)?;
     let Ok(expected) = settings.with_rules(static_rules(layers, listener)).own_user() else {
         return Ok(());
     };
@@ -120,7 +139,11 @@ pub(super) fn has_module(layers: &Layers, listener: &str) -> bool {
 
 /// The rules without the values that the cluster has stored. They decide on the node's own user.
 pub(super) fn static_rules(layers: &Layers, listener: &str) -> RulesSetting {
-    name_rules(&layers.with_dynamic(BTreeMap::new(), BTreeMap::new()), listener)
+    name_rules(&without_stored(layers), listener)
+}
+
+fn without_stored(layers: &Layers) -> Layers {
+    layers.with_dynamic(BTreeMap::new(), BTreeMap::new())
 }
 
 fn name_rules(layers: &Layers, listener: &str) -> RulesSetting {

@@ -209,14 +209,21 @@ impl Keyring {
             .collect()
     }
 
-    /// A node without peers may name GSSAPI, which is Kafka's default, as the mechanism of nodes, and have no keytab.
+    /// A node without peers may name GSSAPI, which is Kafka's default, as the mechanism of nodes, and have no keytab. So only the
+    /// enabled mechanisms count.
     fn kerberos_listeners(&self, layers: &Layers) -> Vec<&String> {
         let has_kerberos = |name: &&String| {
             secured::enabled_mechanisms(layers, name).iter().any(|one| one == GSSAPI)
-                || self.has_kerberos_nodes(name)
-                    && secured::mechanisms(layers, name).contains(GSSAPI)
         };
         self.issuers.keys().filter(has_kerberos).collect()
+    }
+
+    fn check_stored_login(&self, layers: &Layers, peer: &PeerListener) -> Result<(), String> {
+        if self.has_kerberos_nodes(&peer.name) {
+            kerberos::check_stored_login(layers, &peer.name)
+        } else {
+            Ok(())
+        }
     }
 
     fn has_kerberos_nodes(&self, listener: &str) -> bool {
@@ -247,6 +254,7 @@ impl Keyring {
         }
         for (peer, is_needed) in self.peers.iter().zip(self.needs_peer) {
             if is_needed && affects(&peer.name) {
+                self.check_stored_login(layers, peer).map_err(|text| fault(&peer.name, &text))?;
                 let source = PeerSource::read(env.disk(), layers, peer);
                 source.and_then(|source| source.open()).map_err(|text| fault(&peer.name, &text))?;
             }
@@ -362,6 +370,12 @@ impl Keyring {
             // The listener's new certificate is invalid. The node presents the same certificate as a server and as a client, so
             // keep the old one for outgoing connections too.
             if faults.contains_key(&peer.name) {
+                continue;
+            }
+            if self.needs_peer[at]
+                && let Err(fault) = self.check_stored_login(layers, peer)
+            {
+                faults.insert(&peer.name, fault);
                 continue;
             }
             keys.load_user(env, layers, peer, at);

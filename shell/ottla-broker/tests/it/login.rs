@@ -225,7 +225,13 @@ fn a_node_without_peers_needs_no_keytab_for_the_default_mechanism_of_nodes() {
             ("sasl.mechanism.inter.broker.protocol", "GSSAPI"),
             ("sasl.jaas.config", "a.PlainLoginModule required user_a=\"b\";"),
         ];
-        place.try_start(&settings).await.unwrap().broker.shutdown().await;
+        let leftover = (
+            "listener.name.plaintext.gssapi.sasl.jaas.config",
+            "com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true ticketCache=\"/tickets\";",
+        );
+        for more in [&[][..], &[leftover]] {
+            place.try_start(&[&settings, more].concat()).await.unwrap().broker.shutdown().await;
+        }
     });
 }
 

@@ -80,8 +80,10 @@ impl<E: Env> Client<E> {
             return self.open_bootstrap(address).await;
         }
         let explain = |error| match self.origin_of_unconfirmed(address) {
-            Some(bootstrap) => with_origin(error, &bootstrap, broker, address),
-            None => error,
+            Some(bootstrap) if !security.lacks_ticket() => {
+                with_origin(error, &bootstrap, broker, address)
+            }
+            _ => error,
         };
         let opened = Connection::open_with(env, address, options, security).await;
         let connection = opened.map_err(explain)?;

@@ -28,6 +28,33 @@ pub(super) fn needs_new_ticket(security: &ClientSecurity, address: &str) -> bool
     matches!(&security.token, Some(TokenLogin::Kerberos(login)) if login.needs_new_ticket(host_of(address)))
 }
 
+impl ClientSecurity {
+    /// Whether a login may have failed because of the KDC, and not because of the broker.
+    pub(crate) fn lacks_ticket(&self) -> bool {
+        matches!(&self.token, Some(TokenLogin::Kerberos(login)) if login.lacks_ticket())
+    }
+
+    /// Asks the KDC for the ticket of this broker, if a login there would have to.
+    pub(crate) async fn obtain_ticket<E: Env>(&self, env: &E, address: &str) -> Result<()> {
+        let Some(TokenLogin::Kerberos(login)) = &self.token else { return Ok(()) };
+        let started = Box::pin(login.start(env, host_of(address))).await;
+        started.map(drop).map_err(|error| ticket_error(address, error))
+    }
+}
+
+fn ticket_error(address: &str, error: TicketError) -> Error {
+    match error {
+        TicketError::Unavailable(reason) => {
+            Error::Disconnected { address: address.to_owned(), reason }
+        }
+        TicketError::Refused(reason) => Error::answer(
+            ErrorCode::SaslAuthenticationFailed.code(),
+            "get a Kerberos ticket",
+            Some(&reason),
+        ),
+    }
+}
+
 fn host_of(address: &str) -> &str {
     host_and_port(address).map_or(address, |(host, _)| host)
 }
@@ -100,15 +127,10 @@ impl<E: Env> Connection<E> {
         let unavailable =
             |reason| Error::Disconnected { address: self.address.to_string(), reason };
         self.choose(GSSAPI).await?;
-        let LoginStart { mut initiator, token, has_new_ticket, description } =
-            login.start(&self.env, host).await.map_err(|error| match error {
-                TicketError::Unavailable(reason) => unavailable(reason),
-                TicketError::Refused(reason) => Error::answer(
-                    ErrorCode::SaslAuthenticationFailed.code(),
-                    "get a Kerberos ticket",
-                    Some(&reason),
-                ),
-            })?;
+        let LoginStart { mut initiator, token, has_new_ticket, description } = login
+            .start(&self.env, host)
+            .await
+            .map_err(|error| ticket_error(&self.address, error))?;
         let doing = &format!("log in {description} (the broker's log has the cause)");
         let mut answer = match self.send_message(doing, token).await {
             // The broker's key may have changed since this ticket was issued.

@@ -1,6 +1,6 @@
 //! Queries all nodes of a cluster concurrently: every node about itself, and a few about the whole cluster. The first successful
 //! response to each request is used. Everything ends after [`ASK_MAX`], even if a node is down or hangs. The time for
-//! which slow name servers delay all lookups does not count.
+//! which slow name servers delay all lookups does not count, nor does that in which a KDC issues tickets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -105,6 +105,9 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     wait_for_names(client, &client.options().bootstrap, client.options().api_timeout).await?;
     let names_limit =
         NAMES_WAIT_MIN.max(env.now().since(began) * 2).min(client.options().api_timeout);
+    for address in &client.options().bootstrap {
+        let _the_login_reports_it = wait_for_ticket(client, address, began).await;
+    }
     let deadline = env.now() + ASK_MAX;
     let options = ClientOptions { request_timeout: ASK_MAX, ..client.options().clone() };
     let (first, cluster_id, brokers) = first_answer(client, &options, deadline).await?;
@@ -112,6 +115,13 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     let addresses = Vec::from_iter(brokers.iter().map(BrokerListing::address));
     let began = env.now();
     let _each_node_reports_it = wait_for_names(client, &addresses, names_limit).await;
+    for broker in &brokers {
+        // Without its ticket, nothing can be said about a broker that is in service.
+        match wait_for_ticket(client, &broker.address(), began).await {
+            Err(error) if !broker.fenced => return Err(error),
+            _ => {}
+        }
+    }
     let deadline = deadline + env.now().since(began);
     let (reports, mut received) = mpsc::channel(REPORTS_MAX);
     let cluster_reporters = AtomicUsize::new(0);
@@ -185,6 +195,16 @@ async fn wait_for_names<E: Env>(
         Err(_) => "no name server has answered in time".to_owned(),
     };
     Err(Error::Connect { address: addresses.join(","), reason })
+}
+
+/// Gets the Kerberos ticket for this address, if the client logs in that way. It waits until the client's timeout after `began`.
+async fn wait_for_ticket<E: Env>(client: &Client<E>, address: &str, began: MonoTime) -> Result<()> {
+    let env = client.env();
+    let left = client.options().api_timeout.saturating_sub(env.now().since(began)).max(ASK_MAX);
+    env.timeout(left, client.security().obtain_ticket(env, address)).await.unwrap_or_else(|_| {
+        let reason = "no KDC has issued a ticket in time".to_owned();
+        Err(Error::Connect { address: address.to_owned(), reason })
+    })
 }
 
 /// Returns the first node that answers, with the cluster's id and its brokers.
