@@ -9,6 +9,7 @@ It needs Java, and Debian's krb5-kdc, krb5-admin-server, krb5-user, kcat, libsas
 import argparse
 import contextlib
 import os
+import shutil
 import socket
 import struct
 import subprocess
@@ -238,7 +239,7 @@ def check_cluster(folder, kdc, ann):
                 ottla(f"produce load {flags}", "".join(lines))
             kdc.admin(f"ktadd -k {keytab} -e {TYPES[1]}:normal node/localhost")
         check_late_keytab(folder, kdc, local(brokers))
-        check_rules_from_controller(nodes, own, flags)
+        check_stored_settings(nodes, keytab, own, flags)
         check_hanging_kdc(folder, flags)
         check_other_kinit(folder, kdc, local(brokers), ann)
         assert sorted(ottla(f"consume load --from-beginning --exit {flags}").splitlines(keepends=True)) == sorted(sent)
@@ -248,7 +249,7 @@ def check_cluster(folder, kdc, ann):
     print(f"three nodes take {len(sent)} records in {time.monotonic() - began:.0f} s, with tickets of 3 s and a new key")
 
 
-def check_rules_from_controller(nodes, own, flags):
+def check_stored_settings(nodes, keytab, own, flags):
     """A controller stores rules without asking the node. The node must not use them if they rename the nodes."""
     controllers = ",".join(voter.partition("@")[2] for voter in nodes[0].settings["controller.quorum.voters"].split(","))
     key = "sasl.kerberos.principal.to.local.rules"
@@ -256,6 +257,10 @@ def check_rules_from_controller(nodes, own, flags):
     assert nodes[0].line("the old ones stay: .* would make them User:node_localhost")
     ottla(f"config unset --broker 1 {key} {flags}")
     assert "to the service node, and not" in ottla(f"config set --broker 1 sasl.kerberos.service.name=mistyped {flags}", code=1)
+    copy = shutil.copy(keytab, keytab.with_suffix(".copy"))
+    moved = f"listener.name.controller.gssapi.sasl.jaas.config={login_module('node/localhost', copy)}"
+    done = subprocess.run([os.environ["OTTLA"], "config", "set", moved, *f"--broker 1 {flags}".split()], capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
+    assert done.returncode == 1 and f"and not as node/localhost with {copy}" in done.stderr, done
 
 
 def check_hanging_kdc(folder, flags):
@@ -265,8 +270,11 @@ def check_hanging_kdc(folder, flags):
     with socket.create_server(("127.0.0.1", 0)) as hanging:
         realms = f"[realms]\n{REALM} = {{\nkdc = 127.0.0.1:{hanging.getsockname()[1]}\n}}\n"
         (folder / "two.conf").write_text(f"includedir {folder}/more\n{realms}include {os.environ['KRB5_CONFIG']}\n")
-        line = [os.environ["OTTLA"], *f"cluster health {flags}".split()]
-        subprocess.run(line, env=os.environ | {"KRB5_CONFIG": str(folder / "two.conf")}, stdout=subprocess.DEVNULL, timeout=LIMIT_SECONDS, check=True)
+        (folder / "one.conf").write_text(f"[libdefaults]\ndefault_realm = {REALM}\n{realms}")
+        done = attempt(f"cluster health {flags}", KRB5_CONFIG=str(folder / "two.conf"))
+        assert done.returncode == 0, done
+        done = attempt(f"cluster health {flags.replace('localhost', '127.0.0.1', 1)}", KRB5_CONFIG=str(folder / "one.conf"))
+        assert done.returncode == 3 and "no KDC" in done.stderr and "still starting" not in done.stderr, done
 
 
 def check_other_kinit(folder, kdc, brokers, ann):

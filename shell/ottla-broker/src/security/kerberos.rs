@@ -88,28 +88,26 @@ pub(super) fn check_own_user(
     user.map(drop).map_err(|fault| format!("{NODES_LOG_IN}, but {fault}"))
 }
 
-/// Stored settings must leave the names with which this node logs in to its peers at this listener as they are in its file.
+/// Stored settings must leave the names and the keytab with which this node logs in to its peers at this listener as they are in its file.
 ///
-/// With other names the cluster works until the nodes connect again, and can then not even take the change back.
+/// With other names the cluster works until the nodes connect again, and can then not even take the change back. And a node that starts
+/// must log in before it learns what is stored, so the keytab of its file must be the one that gets new keys.
 pub(super) fn check_stored_login(layers: &Layers, listener: &str) -> Result<(), String> {
     let names = |layers: &Layers| {
         let module = module(layers, listener).ok();
         let option = |name| Some(module.as_ref()?.option(name)?.to_owned());
         let service = secured::sasl_text(layers, listener, GSSAPI, "sasl.kerberos.service.name");
         let service = service.or_else(|| option("serviceName")).unwrap_or("kafka".to_owned());
-        format!(
-            "as {} to the service {service}",
-            option("principal").unwrap_or("nobody".to_owned())
-        )
+        let principal = option("principal").unwrap_or("nobody".to_owned());
+        let keytab = option("keyTab").unwrap_or("no keytab".to_owned());
+        format!("as {principal} with {keytab} to the service {service}")
     };
     let expected = names(&without_stored(layers));
     let stored = names(layers);
     if expected == stored {
         return Ok(());
     }
-    Err(format!(
-        "{NODES_LOG_IN} {expected}, and not {stored}; change these names in the nodes' files"
-    ))
+    Err(format!("{NODES_LOG_IN} {expected}, and not {stored}; change that in the nodes' files"))
 }
 
 /// For the same reason, stored rules must give the node's principal the same user as the rules of its file. The nodes' rights belong

@@ -105,9 +105,7 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     wait_for_names(client, &client.options().bootstrap, client.options().api_timeout).await?;
     let names_limit =
         NAMES_WAIT_MIN.max(env.now().since(began) * 2).min(client.options().api_timeout);
-    for address in &client.options().bootstrap {
-        let _the_login_reports_it = wait_for_ticket(client, address, began).await;
-    }
+    wait_for_bootstrap_tickets(client, began).await?;
     let deadline = env.now() + ASK_MAX;
     let options = ClientOptions { request_timeout: ASK_MAX, ..client.options().clone() };
     let (first, cluster_id, brokers) = first_answer(client, &options, deadline).await?;
@@ -195,6 +193,18 @@ async fn wait_for_names<E: Env>(
         Err(_) => "no name server has answered in time".to_owned(),
     };
     Err(Error::Connect { address: addresses.join(","), reason })
+}
+
+/// Fails if no KDC is there for any bootstrap address. A refusal is left to the login, which first learns whether the broker has Kerberos.
+async fn wait_for_bootstrap_tickets<E: Env>(client: &Client<E>, began: MonoTime) -> Result<()> {
+    let bootstrap = &client.options().bootstrap;
+    let mut failures = Vec::new();
+    for address in bootstrap {
+        let failure = wait_for_ticket(client, address, began).await.err();
+        failures.extend(failure.filter(|error| !matches!(error, Error::Answer { .. })));
+    }
+    let have_all_failed = failures.len() == bootstrap.len();
+    failures.into_iter().next().filter(|_| have_all_failed).map_or(Ok(()), Err)
 }
 
 /// Gets the Kerberos ticket for this address, if the client logs in that way. It waits until the client's timeout after `began`.
