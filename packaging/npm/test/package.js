@@ -45,7 +45,7 @@ test('a bundle for browsers has only the page and the module', async () => {
 
 /** @param {string} flags @param {string[]} files */
 function compile(flags, files) {
-  const words = `--noEmit --strict --skipLibCheck false --target es2022 ${flags}`.split(' ')
+  const words = `--ignoreConfig --noEmit --strict --skipLibCheck false --target es2022 ${flags}`.split(' ')
   const { status, stdout } = spawnSync('node_modules/.bin/tsc', [...words, ...files], { encoding: 'utf8' })
   assert.deepEqual({ flags, status, stdout }, { flags, status: 0, stdout: '' })
 }
