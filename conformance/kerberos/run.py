@@ -239,7 +239,7 @@ def check_cluster(folder, kdc, ann):
                 ottla(f"produce load {flags}", "".join(lines))
             kdc.admin(f"ktadd -k {keytab} -e {TYPES[1]}:normal node/localhost")
         check_late_keytab(folder, kdc, local(brokers))
-        check_stored_settings(nodes, keytab, own, flags)
+        check_stored_settings(nodes, kdc, keytab, own, flags)
         check_hanging_kdc(folder, flags)
         check_other_kinit(folder, kdc, local(brokers), ann)
         assert sorted(ottla(f"consume load --from-beginning --exit {flags}").splitlines(keepends=True)) == sorted(sent)
@@ -249,7 +249,7 @@ def check_cluster(folder, kdc, ann):
     print(f"three nodes take {len(sent)} records in {time.monotonic() - began:.0f} s, with tickets of 3 s and a new key")
 
 
-def check_stored_settings(nodes, keytab, own, flags):
+def check_stored_settings(nodes, kdc, keytab, own, flags):
     """A controller stores rules without asking the node. The node must not use them if they rename the nodes."""
     controllers = ",".join(voter.partition("@")[2] for voter in nodes[0].settings["controller.quorum.voters"].split(","))
     key = "sasl.kerberos.principal.to.local.rules"
@@ -261,6 +261,15 @@ def check_stored_settings(nodes, keytab, own, flags):
     moved = f"listener.name.controller.gssapi.sasl.jaas.config={login_module('node/localhost', copy)}"
     done = subprocess.run([os.environ["OTTLA"], "config", "set", moved, *f"--broker 1 {flags}".split()], capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
     assert done.returncode == 1 and f"and not as node/localhost with {copy}" in done.stderr, done
+    # While a stored service name is refused, stored rules that are valid go on.
+    alter = f"kafka-configs --bootstrap-controller {controllers} --command-config {own} --alter --entity-type brokers --entity-name 1"
+    since = len(nodes[0].log)
+    ottla(f"{alter} --add-config sasl.kerberos.service.name=mistyped,{key}=[RULE:[1:$1@$0](guest@.*)s/@.*//,DEFAULT]")
+    assert nodes[0].line("the old ones stay: .* to the service mistyped", since)
+    kdc.kinit(f"guest@{OTHER_REALM}", kdc.add(f"guest@{OTHER_REALM}"))
+    first_broker = flags.split()[1].split(",")[0]
+    assert log_in(first_broker, new_context(f"node/localhost@{REALM}")) == 0
+    ottla(f"{alter} --delete-config sasl.kerberos.service.name,{key}")
 
 
 def check_hanging_kdc(folder, flags):

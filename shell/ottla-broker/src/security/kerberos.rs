@@ -34,7 +34,7 @@ impl KerberosListeners {
     /// Follows the listener's settings and its keytab. Waits for the disk. After an error the listener keeps what it had.
     ///
     /// `has_nodes` says that nodes log in at this listener by Kerberos. A controller stores settings without asking the node, so
-    /// settings that [`check_stored`] refuses may arrive here. Those of the node's file then apply, as after a restart.
+    /// settings that [`usable_settings`] refuses may arrive here. Those of the node's file then apply, as after a restart.
     pub(super) fn load(
         &self,
         disk: &impl Disk,
@@ -42,11 +42,7 @@ impl KerberosListeners {
         listener: &str,
         has_nodes: bool,
     ) -> Result<(), String> {
-        let checked = if has_nodes { check_stored(disk, layers, listener) } else { Ok(()) };
-        let settings = match checked {
-            Ok(()) => service_settings(disk, layers, listener)?,
-            Err(_) => service_settings(disk, &without_stored(layers), listener)?,
-        };
+        let (settings, checked) = usable_settings(disk, layers, listener, has_nodes)?;
         let has_changed = match self.service(listener) {
             Some(service) if *service.settings() == settings => service.reload(disk)?,
             _ => {
@@ -74,8 +70,30 @@ pub(super) fn try_settings(
     listener: &str,
     has_nodes: bool,
 ) -> Result<(), String> {
-    ServicePrincipal::open(disk, service_settings(disk, layers, listener)?)?;
-    if has_nodes { check_stored(disk, layers, listener) } else { Ok(()) }
+    let (settings, checked) = usable_settings(disk, layers, listener, has_nodes)?;
+    checked?;
+    ServicePrincipal::open(disk, settings).map(drop)
+}
+
+/// The listener's settings, and the fault of a stored value that the file's has replaced. The login module and the rules are replaced
+/// each by itself, so that users keep their names while a module is refused.
+fn usable_settings(
+    disk: &impl Disk,
+    layers: &Layers,
+    listener: &str,
+    has_nodes: bool,
+) -> Result<(ServiceSettings, Result<(), String>), String> {
+    if !has_nodes {
+        return Ok((service_settings(disk, layers, listener)?, Ok(())));
+    }
+    let login = check_stored_login(layers, listener);
+    let of_module = if login.is_ok() { layers } else { &without_stored(layers) };
+    let settings =
+        service_settings(disk, of_module, listener)?.with_rules(name_rules(layers, listener));
+    Ok(match check_stored_rules(&settings, layers, listener) {
+        Ok(()) => (settings, login),
+        fault => (settings.with_rules(static_rules(layers, listener)), login.and(fault)),
+    })
 }
 
 /// Checks the rules with which a node starts, for a listener at which its peers log in by Kerberos.
@@ -107,14 +125,18 @@ pub(super) fn check_stored_login(layers: &Layers, listener: &str) -> Result<(), 
     if expected == stored {
         return Ok(());
     }
-    Err(format!("{NODES_LOG_IN} {expected}, and not {stored}; change that in the nodes' files"))
+    Err(format!(
+        "{NODES_LOG_IN} {expected}, and not {stored}; do not store that, but change it in the nodes' files"
+    ))
 }
 
 /// For the same reason, stored rules must give the node's principal the same user as the rules of its file. The nodes' rights belong
 /// to that user.
-fn check_stored(disk: &impl Disk, layers: &Layers, listener: &str) -> Result<(), String> {
-    check_stored_login(layers, listener)?;
-    let settings = service_settings(disk, layers, listener)?;
+fn check_stored_rules(
+    settings: &ServiceSettings,
+    layers: &Layers,
+    listener: &str,
+) -> Result<(), String> {
     let Ok(expected) = settings.with_rules(static_rules(layers, listener)).own_user() else {
         return Ok(());
     };
