@@ -136,6 +136,11 @@ fn rules() -> ClaimRules {
         issuer: Some("i".into()),
         audiences: vec!["a".into()],
         user_claim: "sub".into(),
+        name_prefix: String::new(),
+        fallback_claims: Vec::new(),
+        person_clients: Vec::new(),
+        groups_claim: None,
+        is_for_people: false,
         clock_skew_ms: 30_000,
     }
 }
