@@ -418,7 +418,7 @@ fn cache_path(
     }
 }
 
-/// A static binary cannot ask a directory service, so the name of its users comes from the environment.
+/// A static binary cannot ask a directory service, so the name of a user that `/etc/passwd` lacks comes from `USER`.
 fn user_name(disk: &impl Disk, user_id: &str) -> Option<String> {
     let users = disk.read_file(Path::new("/etc/passwd"), CACHE_BYTES_MAX).unwrap_or_default();
     let users = String::from_utf8_lossy(&users);

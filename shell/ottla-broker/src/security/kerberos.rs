@@ -31,7 +31,7 @@ impl KerberosListeners {
         Some(service.accept(env, &self.replays, token).await)
     }
 
-    /// Follows the listener's settings and its keytab. Waits for the disk. After an error the listener keeps what it had.
+    /// Follows the listener's settings and its keytab. Waits for the disk. If they cannot be used, the listener keeps what it had.
     ///
     /// `has_nodes` says that nodes log in at this listener by Kerberos. A controller stores settings without asking the node, so
     /// settings that [`usable_settings`] refuses may arrive here. Those of the node's file then apply, as after a restart.
