@@ -23,6 +23,8 @@ pub(crate) struct UnfinishedSpare<E: Env> {
     bytes: u64,
     zeroed_bytes: u64,
     pace: ZeroingPace,
+    /// The source of each write. It takes no memory, but each of its pages costs a page fault when it is first read.
+    zeroes: AlignedBuffer,
 }
 
 impl<E: Env> Wal<E> {
@@ -57,7 +59,15 @@ impl<E: Env> Wal<E> {
                 Ok(file) => {
                     self.file_facts.unfinished_spare_bytes.store(bytes, Ordering::Relaxed);
                     let pace = ZeroingPace::new(self.zeroing_facts());
-                    return Some(UnfinishedSpare { file, path, bytes, zeroed_bytes: 0, pace });
+                    let zeroes = AlignedBuffer::zeroed(bytes.min(PIECE_BYTES_MAX) as usize);
+                    return Some(UnfinishedSpare {
+                        file,
+                        path,
+                        bytes,
+                        zeroed_bytes: 0,
+                        pace,
+                        zeroes,
+                    });
                 }
                 Err(error) => Err(error),
             },
@@ -111,13 +121,13 @@ impl<E: Env> Wal<E> {
         let due_bytes = end - spare.zeroed_bytes;
         let piece_bytes =
             whole_pieces(due_bytes / PIECES_IN_A_TURN).clamp(PIECE_BYTES, PIECE_BYTES_MAX);
-        let zeroes = AlignedBuffer::zeroed(piece_bytes.min(due_bytes) as usize);
         while spare.zeroed_bytes < end {
             let now = self.env.now();
             let is_shared = self.scheduler.is_limiting(now);
             let limit = if is_shared { self.scheduler.piece_bytes(now) } else { None };
             let len = limit.unwrap_or(u64::MAX).min(piece_bytes).min(end - spare.zeroed_bytes);
-            let write = || spare.file.write_all_at(&zeroes[..len as usize], spare.zeroed_bytes);
+            let write =
+                || spare.file.write_all_at(&spare.zeroes[..len as usize], spare.zeroed_bytes);
             if is_shared { self.scheduler.run(now, len, write) } else { write() }?;
             spare.zeroed_bytes += len;
             self.large_steps.lock().bandwidth.note_zeroes(now, self.env.now(), len);
