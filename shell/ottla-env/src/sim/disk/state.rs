@@ -51,7 +51,8 @@ impl DiskState {
     /// Bytes taken by all files that have a name or are open. Other files are kept only because a
     /// power cut may restore them.
     pub(super) fn usage(&self, open: &BTreeMap<Inode, usize>) -> u64 {
-        let named: BTreeSet<Inode> = self.tree.files().collect_set();
+        // Each write asks for this, and `collect` is quicker than `collect_set`.
+        let named: BTreeSet<Inode> = self.tree.files().collect();
         let is_there = |inode: &Inode| named.contains(inode) || open.contains_key(inode);
         self.files.iter().filter(|(inode, _)| is_there(inode)).map(|(_, file)| file.usage()).sum()
     }
