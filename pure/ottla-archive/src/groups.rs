@@ -7,6 +7,7 @@ use ottla_protocol::messages::{LegacyOffsetCommitKey, OffsetCommitKey, OffsetCom
 use ottla_protocol::records::Record;
 use ottla_protocol::records::coordinator_record::{decode_key, decode_value, key_type};
 use ottla_protocol::{DecodeError, Record as _, Str};
+use ottla_trees::IndirectSort;
 
 /// The committed offset and its metadata, by group name and partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -52,7 +53,7 @@ pub struct OffsetTranslation {
 impl OffsetTranslation {
     /// Prepares to translate these positions.
     pub fn of(mut positions: Vec<i64>) -> OffsetTranslation {
-        positions.sort_unstable_by(|a, b| b.cmp(a));
+        positions.indirect_sort_by(|a, b| b.cmp(a));
         OffsetTranslation { ahead: positions, ..OffsetTranslation::default() }
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::IndirectSort;
 
 use crate::codec::{FieldReader, FieldWriter, Readable, check_format};
 use crate::names::{PINS, is_coordinators};
@@ -80,7 +81,7 @@ impl RecordLoss {
 impl fmt::Display for RecordLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut names = Vec::from_iter(self.topics.iter().map(|(name, _)| name.as_str()));
-        names.sort_unstable_by_key(|name| (is_coordinators(name), *name));
+        names.indirect_sort_by_key(|name| (is_coordinators(name), *name));
         f.write_str("the cluster has lost records")?;
         for (at, name) in names.iter().take(NAMED_MAX).enumerate() {
             write!(f, "{} \"{name}\"", if at == 0 { " of" } else { "," })?;

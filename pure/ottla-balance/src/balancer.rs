@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla_protocol::Str;
+use ottla_trees::IndirectSort;
 
 use crate::history::BalanceHistory;
 use crate::load::LoadNotes;
@@ -200,7 +201,7 @@ impl Balancer {
         let moves = under_way.chain(planned.map(|one| ReportedMove::of(one, false)));
         let hindrances_total = plan.hindrances.len();
         // List the problems of disks before those of partitions, because they are few and must stay when the list is truncated.
-        plan.hindrances.sort_by_key(|one| one.partition.is_some());
+        plan.hindrances.indirect_sort_by_key(|one| one.partition.is_some());
         plan.hindrances.truncate(ROWS_MAX);
         BalanceReport {
             has_planned: true,

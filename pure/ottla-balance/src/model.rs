@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use ottla_protocol::Str;
 use ottla_protocol::placement::rack_numbers;
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use crate::disk_fill::DiskFill;
 use crate::moves::{MoveReason, ProposedMove, RelievedDisks};
@@ -342,7 +342,7 @@ impl<'a> ClusterModel<'a> {
     pub(crate) fn moves(&self) -> Vec<ProposedMove> {
         let ids = |slots: &[ReplicaSlot]| slots.iter().map(|one| self.nodes[one.node].id).collect();
         let mut changed: Vec<_> = self.parts.iter().filter(|part| part.slots != part.was).collect();
-        changed.sort_by_key(|part| part.step);
+        changed.indirect_sort_by_key(|part| part.step);
         let moves = changed.into_iter().filter_map(|part| {
             let new = part.slots.iter().filter(|slot| !part.was.contains(slot));
             let directories = new.filter_map(|slot| {
@@ -360,7 +360,7 @@ impl<'a> ClusterModel<'a> {
             })
         });
         let mut moves: Vec<ProposedMove> = moves.collect();
-        moves.sort_by_key(|proposed| (proposed.reason, proposed.from != proposed.to));
+        moves.indirect_sort_by_key(|proposed| (proposed.reason, proposed.from != proposed.to));
         moves
     }
 }

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_trees::IndirectSort;
+
 use crate::concealed::{ProvidedValue, ProvidedValues, without_url_secrets};
 use crate::outside::Outside;
 use crate::setting::Setting;
@@ -31,7 +33,7 @@ impl Layers {
         }
         for settings in fixed.values_mut() {
             settings.reverse();
-            settings.sort_by_key(|setting| std::cmp::Reverse(setting.origin.rank()));
+            settings.indirect_sort_by_key(|setting| std::cmp::Reverse(setting.origin.rank()));
         }
         Self { fixed: Arc::new(fixed), ..Self::default() }
     }

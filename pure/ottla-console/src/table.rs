@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use askama::Template;
 use askama::filters::Safe;
+use ottla_trees::IndirectSort;
 use serde::Serialize;
 
 use crate::link;
@@ -68,9 +69,9 @@ impl TableQuery {
     /// Sorts in the direction of the query. Equal rows keep their order.
     pub fn order<T>(&self, rows: &mut [T], ascending: impl Fn(&T, &T) -> Ordering) {
         let is_descending = self.sort.starts_with('-');
-        rows.sort_by(
-            |one, other| if is_descending { ascending(other, one) } else { ascending(one, other) },
-        );
+        rows.indirect_sort_by(|one, other| {
+            if is_descending { ascending(other, one) } else { ascending(one, other) }
+        });
     }
 
     /// Selects the requested page, and converts only its rows with `complete`. A page number beyond the end gives the last page.

@@ -23,7 +23,7 @@ pub use batch_error::BatchError;
 pub use batches::{Batches, batches};
 pub use builder::{BatchBuilder, BatchOptions};
 pub use compression::{Compression, Unpacker, compress, decompress};
-pub use crc::{crc32, crc32c};
+pub use crc::{Crc32c, crc32, crc32c};
 pub use excerpt::{excerpt, uncompressed};
 pub use fingerprint::RecordFingerprint;
 pub use header::{

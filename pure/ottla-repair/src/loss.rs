@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use ottla_format::id::TopicIdPartition;
 use ottla_protocol::Uuid;
+use ottla_trees::IndirectSort;
 
 /// Offsets of a partition whose files are missing. The log has a gap there, and serves its other records.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,7 +101,7 @@ pub fn offsets_where(losses: &[Loss], is_wanted: impl Fn(&Loss) -> bool) -> Vec<
 /// The same offsets as sorted ranges that do not touch.
 pub fn merged(mut ranges: Vec<Range<i64>>) -> Vec<Range<i64>> {
     ranges.retain(|range| !range.is_empty());
-    ranges.sort_by_key(|range| range.start);
+    ranges.indirect_sort_by_key(|range| range.start);
     ranges.dedup_by(|next, last| {
         let touches = next.start <= last.end;
         if touches {

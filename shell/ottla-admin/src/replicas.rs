@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use ottla_client::cluster::{Partition, Topic};
 use ottla_client::{Admin, TopicPartition};
-use ottla_env::Env;
 use ottla_env::os::OsEnv;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::Str;
 
 use crate::full_status::full_status;
@@ -33,6 +33,7 @@ pub async fn raise(
     dry_run: bool,
     progress: fn(&str),
 ) -> CommandResult<()> {
+    compile_once(async move {
     let env = admin.client().env();
     let topic = admin.describe_topic(name).await?;
     let mut placer = ReplicaPlacer::new(admin, &topic).await?;
@@ -84,6 +85,7 @@ pub async fn raise(
         }
         env.sleep(POLL_INTERVAL).await;
     }
+}).await
 }
 
 /// Whether the partition's reassignment is blocked. It finishes only when all target replicas are in sync, including the old ones.

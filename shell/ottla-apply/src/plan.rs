@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 use ottla_protocol::acl::{
     AclOperation, AclPatternType, AclPermission, AclResourceType, WILDCARD, check_group_principal,
 };
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use crate::change::{Change, PlanStep, SettingChange, acl_text, quota_text, resource_text};
 use crate::cluster_state::{ClusterState, TAKES_DEAD_LETTERS, is_internal};
@@ -305,7 +305,7 @@ impl Plan {
         };
         // Denials come first, so that nobody has too many rights in between. ACLs of the cluster come last, in one request.
         let mut missing = Vec::from_iter(acls.iter().filter(|(acl, _)| !found.contains(acl)));
-        missing.sort_by_key(|(acl, _)| {
+        missing.indirect_sort_by_key(|(acl, _)| {
             (acl.resource_type == AclResourceType::Cluster, acl.permission != AclPermission::Deny)
         });
         for (acl, location) in missing {
@@ -342,7 +342,7 @@ impl Plan {
         let mut of_others = BTreeMap::<_, usize>::new();
         let mut undeclared = Vec::from_iter(found.iter().filter(|acl| !acls.contains_key(acl)));
         // The caller may lose its right to delete ACLs with one of the cluster.
-        undeclared.sort_by_key(|acl| acl.resource_type == AclResourceType::Cluster);
+        undeclared.indirect_sort_by_key(|acl| acl.resource_type == AclResourceType::Cluster);
         for acl in undeclared {
             let is_denial = acl.permission == AclPermission::Deny;
             let is_pruned = !declared.has_bare_acls && options.prunes(&acl.name);

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use ottla_archive::point::{BackupPoint, StoredTopic};
 use ottla_env::Env;
 use ottla_protocol::Uuid;
+use ottla_trees::IndirectSort;
 
 use crate::error::{BackupError, BackupResult};
 use crate::vault::{BackupVault, PointChoice, READS_AT_ONCE};
@@ -46,7 +47,7 @@ pub async fn topics_named<E: Env>(
         }
         count = (count * 2).min(READS_AT_ONCE);
     }
-    found.sort_by_key(|topic| topic.last_point);
+    found.indirect_sort_by_key(|topic| topic.last_point);
     Ok(found)
 }
 

@@ -19,6 +19,7 @@ use ottla_client::backup_call::BACKUP_LOSS_SHOWN_FOR;
 use ottla_client::copying::description::{DescribedSettings, LeavingReplicas};
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
+use ottla_trees::IndirectSort;
 
 use crate::copier::{CopyGoal, PackCopier, TopicCopy};
 use crate::cut::{self, CutFinder, PointCut};
@@ -564,7 +565,7 @@ impl<E: Env> BackupWriter<E> {
             }
             chains.push(TopicChain { inherited: copy.inherited.clone(), ..copy.chain.clone() });
         }
-        chains.sort_unstable_by_key(|chain| chain.id);
+        chains.indirect_sort_by_key(|chain| chain.id);
         Ok(chains)
     }
 }

@@ -359,6 +359,8 @@ pub fn check_security<E: Env>(env: &E, config: &BrokerConfig) -> Result<(), Vec<
     audit::check_only(env, config)
 }
 
+// The commands call this too, and share this copy (ADR 31).
+#[inline(never)]
 fn open_keyring<E: Env>(env: &E, config: &BrokerConfig) -> Result<Arc<Keyring>, Vec<ConfigError>> {
     users::check(config)?;
     let error =

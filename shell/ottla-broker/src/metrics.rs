@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_env::Env;
+use ottla_trees::IndirectSort;
 
 use crate::drivers::peers::BrokerConnections;
 use crate::net::budget::Budget;
@@ -145,7 +146,7 @@ impl<E: Env> Monitor<E> {
         let series =
             reports.iter().flat_map(|report| report.series.iter().map(move |one| (one, report)));
         let mut series: Vec<_> = series.collect();
-        series.sort_by_key(|(((name, _), _), _)| name);
+        series.indirect_sort_by_key(|(((name, _), _), _)| name);
         let mut last = None;
         for (((name, labels), value), report) in series {
             if last.replace(name) != Some(name) {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use crate::topic_partition::TopicPartition;
 
@@ -85,7 +85,7 @@ impl Assignor {
 /// Sorts members: first static ones by instance id, then the others by member id.
 fn in_order<'a>(members: impl Iterator<Item = &'a Member>) -> Vec<&'a Member> {
     let mut members: Vec<&Member> = members.collect();
-    members.sort_by(|one, other| order(one).cmp(&order(other)));
+    members.indirect_sort_by(|one, other| order(one).cmp(&order(other)));
     members
 }
 

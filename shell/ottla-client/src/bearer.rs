@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ottla_env::{Disk, Env};
+use ottla_env::{Disk, Env, compile_once};
 use ottla_protocol::ErrorCode;
 use ottla_sasl::jaas::LoginModule;
 use ottla_sasl::oauth::{self, WebToken, url_encoded};
@@ -146,7 +146,7 @@ impl BearerLogin {
                 text.trim_start_matches('\u{feff}').to_owned()
             }
             BearerSource::Stored(path) => {
-                Box::pin(StoredLogin::current_token(env, path)).await.map_err(|error| {
+                compile_once(StoredLogin::current_token(env, path)).await.map_err(|error| {
                     if error.is_temporary {
                         return Error::Disconnected {
                             address: "the identity provider".to_owned(),

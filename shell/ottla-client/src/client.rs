@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_env::{Env, MonoTime};
+use ottla_env::{Env, MonoTime, compile_once};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest};
 use ottla_protocol::{ErrorCode, Request, Str, Uuid};
@@ -326,22 +326,25 @@ impl<E: Env> Client<E> {
     /// # Errors
     /// If none is found within the API time-out.
     pub async fn coordinator(&self, kind: CoordinatorKind, key: &Str) -> Result<i32> {
-        let key_type = match kind {
-            CoordinatorKind::Group => 0,
-            CoordinatorKind::Transaction => 1,
-        };
-        let mut backoff = self.backoff();
-        loop {
-            let found = tokio::select! {
-                biased;
-                found = self.find_coordinator(key_type, key) => found,
-                broker = self.find_coordinator_elsewhere(key_type, key) => Ok(broker),
+        compile_once(async move {
+            let key_type = match kind {
+                CoordinatorKind::Group => 0,
+                CoordinatorKind::Transaction => 1,
             };
-            match found {
-                Ok(broker) => return Ok(broker),
-                Err(error) => backoff.wait(error).await?,
+            let mut backoff = self.backoff();
+            loop {
+                let found = tokio::select! {
+                    biased;
+                    found = self.find_coordinator(key_type, key) => found,
+                    broker = self.find_coordinator_elsewhere(key_type, key) => Ok(broker),
+                };
+                match found {
+                    Ok(broker) => return Ok(broker),
+                    Err(error) => backoff.wait(error).await?,
+                }
             }
-        }
+        })
+        .await
     }
 
     /// Asks further brokers while the first has not answered. A broker that hangs would otherwise take the whole time limit of each
@@ -437,30 +440,34 @@ impl<E: Env> Client<E> {
         topics: Option<Vec<MetadataRequestTopic>>,
         create: bool,
     ) -> Result<Arc<Cluster>> {
-        let is_complete = topics.is_none();
-        let request = MetadataRequest {
-            topics,
-            allow_auto_topic_creation: create,
-            ..MetadataRequest::default()
-        };
-        let connection = self.connection(target, lane).await?;
-        let response = connection.call(&request, Duration::ZERO).await?;
-        Error::check(response.error_code, || "learn of the cluster".to_owned(), None)?;
-        if let Some(id) = &response.cluster_id {
-            self.set_bootstrap_cluster(connection.address(), id);
-        }
-        let now = self.inner.env.now();
-        let mut known = self.inner.cluster.lock();
-        // This updates the metadata in place, unless a caller still holds the old state. Copying all known topics for each new one
-        // would be too slow.
-        let cluster = Arc::make_mut(&mut known.cluster);
-        if is_complete {
-            cluster.topics.clear();
-        }
-        let refreshed: Vec<Str> = response.topics.iter().filter_map(|t| t.name.clone()).collect();
-        cluster.update(response);
-        known.refreshed.extend(refreshed.into_iter().map(|name| (name, now)));
-        Ok(known.cluster.clone())
+        compile_once(async move {
+            let is_complete = topics.is_none();
+            let request = MetadataRequest {
+                topics,
+                allow_auto_topic_creation: create,
+                ..MetadataRequest::default()
+            };
+            let connection = self.connection(target, lane).await?;
+            let response = connection.call(&request, Duration::ZERO).await?;
+            Error::check(response.error_code, || "learn of the cluster".to_owned(), None)?;
+            if let Some(id) = &response.cluster_id {
+                self.set_bootstrap_cluster(connection.address(), id);
+            }
+            let now = self.inner.env.now();
+            let mut known = self.inner.cluster.lock();
+            // This updates the metadata in place, unless a caller still holds the old state. Copying all known topics for each new one
+            // would be too slow.
+            let cluster = Arc::make_mut(&mut known.cluster);
+            if is_complete {
+                cluster.topics.clear();
+            }
+            let refreshed: Vec<Str> =
+                response.topics.iter().filter_map(|t| t.name.clone()).collect();
+            cluster.update(response);
+            known.refreshed.extend(refreshed.into_iter().map(|name| (name, now)));
+            Ok(known.cluster.clone())
+        })
+        .await
     }
 }
 

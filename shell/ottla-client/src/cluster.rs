@@ -7,7 +7,7 @@ use ottla_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 use ottla_protocol::{Str, Uuid};
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 /// A broker with the address that clients use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -169,7 +169,7 @@ impl Topic {
     fn from_response(topic: MetadataResponseTopic) -> Option<Topic> {
         let mut partitions: Vec<Partition> =
             topic.partitions.into_iter().map(Partition::from_response).collect();
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.indirect_sort_by_key(|partition| partition.index);
         Some(Topic {
             name: topic.name?,
             id: topic.topic_id,

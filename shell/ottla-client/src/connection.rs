@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_env::{Env, MonoTime, Stream, Task, contained};
+use ottla_env::{Env, MonoTime, Stream, Task, compile_once, contained};
 use ottla_protocol::messages::{RequestHeader, ResponseHeader};
 use ottla_protocol::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, Request, Str};
 use ottla_tls::{ClientTls, certificate_refusal, handshake_failure};
@@ -165,25 +165,31 @@ impl<E: Env> Connection<E> {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Self> {
-        let ResolvedPeer { address, host, .. } = *peer;
-        let stream = peer.connect(env).await?;
-        let connection = match &security.tls {
-            // Box the TLS handshake's future, because it is large and would otherwise be part of every caller's future.
-            Some(tls) => {
-                let encrypted =
-                    Box::pin(Self::encrypted(env, (address, host), stream, options, tls));
-                encrypted.await.map_err(|error| peer.handshake_failure(error))?
-            }
-            None => Self::over(env, address, stream.split(), options),
-        };
-        connection.negotiate(security).await
+        compile_once(async move {
+            let ResolvedPeer { address, host, .. } = *peer;
+            let stream = peer.connect(env).await?;
+            let connection = match &security.tls {
+                // Box the TLS handshake's future, because it is large and would otherwise be part of every caller's future.
+                Some(tls) => {
+                    let encrypted =
+                        Box::pin(Self::encrypted(env, (address, host), stream, options, tls));
+                    encrypted.await.map_err(|error| peer.handshake_failure(error))?
+                }
+                None => Self::over(env, address, stream.split(), options),
+            };
+            connection.negotiate(security).await
+        })
+        .await
     }
 
     /// Like [`Connection::open`], on a stream that is connected already.
     #[doc(hidden)]
     pub async fn open_on(env: &E, stream: E::Stream, options: &ClientOptions) -> Result<Self> {
-        let connection = Self::over(env, "this node", stream.split(), options);
-        connection.negotiate(&ClientSecurity::default()).await
+        compile_once(async move {
+            let connection = Self::over(env, "this node", stream.split(), options);
+            connection.negotiate(&ClientSecurity::default()).await
+        })
+        .await
     }
 
     async fn encrypted(
@@ -262,7 +268,7 @@ impl<E: Env> Connection<E> {
     async fn begin_session(&self, security: &ClientSecurity) -> Result<()> {
         let began = self.env.now();
         let session_ms =
-            u32::try_from(Box::pin(self.log_in(security)).await?).ok().filter(|ms| *ms > 0);
+            u32::try_from(compile_once(self.log_in(security)).await?).ok().filter(|ms| *ms > 0);
         // Stop using the connection before its SASL session expires. Kafka's Java client renews a session at 85 % of its
         // lifetime at the earliest.
         *self.spent_at.lock() =
@@ -490,19 +496,31 @@ impl<E: Env> Connection<E> {
     }
 
     fn decode<R: Request>(&self, body: Bytes, version: i16) -> Result<R::Response> {
+        let mut response = None;
+        self.read_response(body, R::KEY.response_header_version(version), &mut |decoder| {
+            response = Some(R::Response::decode(decoder, version)?);
+            Ok(())
+        })?;
+        Ok(response.expect("the body has been read"))
+    }
+
+    fn read_response(
+        &self,
+        body: Bytes,
+        header_version: i16,
+        read_body: &mut dyn FnMut(&mut Decoder) -> std::result::Result<(), DecodeError>,
+    ) -> Result<()> {
         let protocol = |error: &dyn std::fmt::Display| Error::Protocol {
             address: self.address.to_string(),
             reason: error.to_string(),
         };
         let read = || {
             let mut decoder = Decoder::new(body);
-            ResponseHeader::decode(&mut decoder, R::KEY.response_header_version(version))?;
-            let response = R::Response::decode(&mut decoder, version)?;
-            decoder.finish()?;
-            Ok::<_, DecodeError>(response)
+            ResponseHeader::decode(&mut decoder, header_version)?;
+            read_body(&mut decoder)?;
+            decoder.finish()
         };
-        let response = contained(read).map_err(|panicked| protocol(&panicked))?;
-        response.map_err(|error| protocol(&error))
+        contained(read).map_err(|panicked| protocol(&panicked))?.map_err(|error| protocol(&error))
     }
 
     pub(crate) fn failure(&self) -> Error {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
 
-use ottla_env::{Disk, Env};
+use ottla_env::{Disk, Env, compile_once};
 use ottla_tls::{STORE_BYTES_MAX, TlsSettings, handshake_failure};
 use serde_json::Value;
 
@@ -78,7 +78,7 @@ impl IssuerUrl {
                 }
             }
         };
-        match env.timeout(FETCH_MAX, Box::pin(fetching)).await {
+        match env.timeout(FETCH_MAX, compile_once(fetching)).await {
             Ok(fetched) => fetched
                 .map_err(|error| handshake_failure(&error).unwrap_or_else(|| error.to_string())),
             Err(_) => Err(format!("no answer within {} s", FETCH_MAX.as_secs())),

@@ -108,6 +108,9 @@ pub mod admin;
 pub mod relay;
 #[doc(hidden)]
 pub mod copying;
+#[cfg(feature = "common-calls")]
+#[doc(hidden)]
+pub mod common_calls;
 
 pub use admin::{Admin, NewTopic};
 pub use bearer::BearerLogin;

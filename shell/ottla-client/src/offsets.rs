@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -127,22 +127,25 @@ pub(crate) async fn list<E: Env>(
     wanted: &[(TopicPartition, OffsetSpec)],
     isolation: Isolation,
 ) -> Result<BTreeMap<TopicPartition, FoundOffset>> {
-    let mut found = BTreeMap::new();
-    let mut backoff = client.backoff();
-    loop {
-        let missing: Vec<_> = wanted
-            .iter()
-            .filter(|(partition, _)| !found.contains_key(partition))
-            .cloned()
-            .collect();
-        if missing.is_empty() {
-            return Ok(found);
+    compile_once(async move {
+        let mut found = BTreeMap::new();
+        let mut backoff = client.backoff();
+        loop {
+            let missing: Vec<_> = wanted
+                .iter()
+                .filter(|(partition, _)| !found.contains_key(partition))
+                .cloned()
+                .collect();
+            if missing.is_empty() {
+                return Ok(found);
+            }
+            if let Err(error) = list_once(client, &missing, isolation, &mut found).await {
+                missing.iter().for_each(|(partition, _)| client.forget(&partition.topic));
+                backoff.wait(error).await?;
+            }
         }
-        if let Err(error) = list_once(client, &missing, isolation, &mut found).await {
-            missing.iter().for_each(|(partition, _)| client.forget(&partition.topic));
-            backoff.wait(error).await?;
-        }
-    }
+    })
+    .await
 }
 
 async fn list_once<E: Env>(
@@ -251,19 +254,22 @@ pub(crate) async fn committed<E: Env>(
     partitions: Option<&[TopicPartition]>,
     reader: &CommittedReader,
 ) -> Result<BTreeMap<TopicPartition, Committed>> {
-    let mut backoff = client.backoff();
-    loop {
-        match committed_once(client, group, partitions, reader).await {
-            Ok(found) => return Ok(found),
-            Err(error)
-                if reader.tells_unstable
-                    && error.code() == Some(ErrorCode::UnstableOffsetCommit) =>
-            {
-                return Err(error);
+    compile_once(async move {
+        let mut backoff = client.backoff();
+        loop {
+            match committed_once(client, group, partitions, reader).await {
+                Ok(found) => return Ok(found),
+                Err(error)
+                    if reader.tells_unstable
+                        && error.code() == Some(ErrorCode::UnstableOffsetCommit) =>
+                {
+                    return Err(error);
+                }
+                Err(error) => backoff.wait(error).await?,
             }
-            Err(error) => backoff.wait(error).await?,
         }
-    }
+    })
+    .await
 }
 
 async fn committed_once<E: Env>(
@@ -357,42 +363,49 @@ pub(crate) async fn commit<E: Env>(
     committer: &Committer,
     offsets: &BTreeMap<TopicPartition, Committed>,
 ) -> Result<()> {
-    let coordinator = client.coordinator(CoordinatorKind::Group, group).await?;
-    let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for (partition, committed) in offsets {
-        topics.entry(partition.topic.clone()).or_default().push(OffsetCommitRequestPartition {
-            partition_index: partition.partition,
-            committed_offset: committed.offset,
-            committed_leader_epoch: committed.leader_epoch,
-            committed_metadata: Some(committed.metadata.clone()),
-            unknown_tagged_fields: committed.tagged_fields(),
-        });
-    }
-    let topics = topics.into_iter();
-    let request = OffsetCommitRequest {
-        group_id: group.clone(),
-        generation_id_or_member_epoch: committer.generation,
-        member_id: committer.member_id.clone(),
-        group_instance_id: committer.instance_id.clone(),
-        topics: topics
-            .map(|(name, partitions)| OffsetCommitRequestTopic {
-                name,
-                partitions,
-                ..OffsetCommitRequestTopic::default()
-            })
-            .collect(),
-        ..OffsetCommitRequest::default()
-    };
-    let response = client.call(Target::Broker(coordinator), lane, &request, Duration::ZERO).await?;
-    for topic in response.topics {
-        for answer in topic.partitions {
-            let doing = || {
-                format!("commit {}-{} for group \"{group}\"", topic.name, answer.partition_index)
-            };
-            Error::check(answer.error_code, doing, None)?;
+    compile_once(async move {
+        let coordinator = client.coordinator(CoordinatorKind::Group, group).await?;
+        let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+        for (partition, committed) in offsets {
+            topics.entry(partition.topic.clone()).or_default().push(OffsetCommitRequestPartition {
+                partition_index: partition.partition,
+                committed_offset: committed.offset,
+                committed_leader_epoch: committed.leader_epoch,
+                committed_metadata: Some(committed.metadata.clone()),
+                unknown_tagged_fields: committed.tagged_fields(),
+            });
         }
-    }
-    Ok(())
+        let topics = topics.into_iter();
+        let request = OffsetCommitRequest {
+            group_id: group.clone(),
+            generation_id_or_member_epoch: committer.generation,
+            member_id: committer.member_id.clone(),
+            group_instance_id: committer.instance_id.clone(),
+            topics: topics
+                .map(|(name, partitions)| OffsetCommitRequestTopic {
+                    name,
+                    partitions,
+                    ..OffsetCommitRequestTopic::default()
+                })
+                .collect(),
+            ..OffsetCommitRequest::default()
+        };
+        let response =
+            client.call(Target::Broker(coordinator), lane, &request, Duration::ZERO).await?;
+        for topic in response.topics {
+            for answer in topic.partitions {
+                let doing = || {
+                    format!(
+                        "commit {}-{} for group \"{group}\"",
+                        topic.name, answer.partition_index
+                    )
+                };
+                Error::check(answer.error_code, doing, None)?;
+            }
+        }
+        Ok(())
+    })
+    .await
 }
 
 /// Groups partition numbers by topic.

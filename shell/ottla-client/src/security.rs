@@ -57,6 +57,16 @@ impl ClientSecurity {
         value: impl Fn(&str) -> Option<String>,
         disk: &impl Disk,
     ) -> Result<ClientSecurity, String> {
+        self.read_sasl(&value, disk)
+    }
+
+    // Each caller has another closure, and would compile this again (ADR 31).
+    #[inline(never)]
+    fn read_sasl(
+        self,
+        value: &dyn Fn(&str) -> Option<String>,
+        disk: &impl Disk,
+    ) -> Result<ClientSecurity, String> {
         let value = |key: &str| {
             value(key).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
         };

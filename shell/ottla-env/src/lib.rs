@@ -49,7 +49,7 @@ pub use disk::{Advice, Disk, Entry, File, FileKind, LockError, Metadata, OpenOpt
 pub use distribution::{BucketCounts, Distribution};
 pub use failure::{Panicked, contained};
 pub use net::{Disconnector, Listener, Stream};
-pub use task::{FULL_TURN, LONG_TURN, Stopped, Task};
+pub use task::{FULL_TURN, LONG_TURN, Stopped, Task, compile_once};
 pub use time::MonoTime;
 pub use usage::ProcessUsage;
 pub use warning_pause::WarningPause;

@@ -14,6 +14,19 @@ pub const LONG_TURN: Duration = Duration::from_millis(5);
 /// The body of a task. With the box, the executor's code is compiled once, not once for each call of `spawn`.
 pub(crate) type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
+/// Boxes a future, so that its code is compiled only in the first crate that uses it with these types (ADR 31).
+///
+/// Each crate that awaits a future compiles that future again, with all that it awaits. But the compiler shares the instances of a
+/// function that is never inlined, and only this function refers to the boxed future's code. The box costs an allocation, so use it
+/// for work that waits for the network anyway.
+#[doc(hidden)]
+#[inline(never)]
+pub fn compile_once<'a, F: Future + Send + 'a>(
+    future: F,
+) -> Pin<Box<dyn Future<Output = F::Output> + Send + 'a>> {
+    Box::pin(future)
+}
+
 /// The task was dropped before it ended: the node is shutting down, or the task panicked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stopped;

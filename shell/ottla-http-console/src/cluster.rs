@@ -20,6 +20,7 @@ use ottla_protocol::Str;
 use ottla_protocol::acl::AclOperation::{Alter, Describe, Write};
 use ottla_protocol::acl::AclResourceType::{Cluster, Topic, TransactionalId};
 use ottla_protocol::acl::CLUSTER_NAME;
+use ottla_trees::IndirectSort;
 
 use super::change::{ActionForm, ChangeDone, ConsoleChange};
 use super::frame;
@@ -157,7 +158,7 @@ pub(super) fn disks(status: &ClusterStatus) -> Vec<DiskLine> {
 fn ailing(call: &HttpCall, status: &ClusterStatus) -> TablePage<UnhealthyPartitionLine> {
     let mut rows: Vec<_> =
         status.ailing.iter().filter(|(topic, _)| call.may(Describe, Topic, topic)).collect();
-    rows.sort_by_key(|(_, partition)| (partition.leader >= 0, partition.isr.len()));
+    rows.indirect_sort_by_key(|(_, partition)| (partition.leader >= 0, partition.isr.len()));
     frame::table_query(call, "").page_of(rows, |(topic, partition)| UnhealthyPartitionLine {
         topic: topic.to_string(),
         partition: partition.index,

@@ -24,6 +24,7 @@ use ottla_http::route::{HttpRoute, RouteRight};
 use ottla_protocol::Str;
 use ottla_protocol::acl::AclOperation::{Delete, Describe, Read};
 use ottla_protocol::acl::AclResourceType::{Group, Topic};
+use ottla_trees::IndirectSort;
 
 use super::frame;
 use super::watched::{ConsoleWatches, gaps};
@@ -285,7 +286,7 @@ fn topics(group: &GroupOverview) -> Vec<GroupTopicLine> {
     let mut topics: Vec<_> =
         group.topics().map(|(name, rows)| (name, rows.len(), lag_of(rows))).collect();
     if topics.len() > ROWS_MAX {
-        topics.sort_by_key(|(.., lag)| Reverse(*lag));
+        topics.indirect_sort_by_key(|(.., lag)| Reverse(*lag));
     }
     let lines =
         topics.into_iter().take(ROWS_MAX).map(|(name, partitions, (lag, lag_ms))| GroupTopicLine {
@@ -307,7 +308,7 @@ fn members(group: &GroupOverview) -> Vec<MemberLine> {
     let mut members: Vec<_> =
         members.into_iter().map(|(member, lags)| (member, UnreadRecords::total(lags))).collect();
     if members.len() > ROWS_MAX {
-        members.sort_by_key(|(_, lag)| Reverse(*lag));
+        members.indirect_sort_by_key(|(_, lag)| Reverse(*lag));
     }
     let lines = members.into_iter().take(ROWS_MAX).map(|(member, lag)| MemberLine {
         member_id: DisplayName::of(&member.member_id),

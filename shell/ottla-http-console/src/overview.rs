@@ -17,6 +17,7 @@ use ottla_metadata::image::{MetadataImage, TopicImage};
 use ottla_protocol::acl::AclOperation::Describe;
 use ottla_protocol::acl::AclResourceType::{Cluster, Group, Topic};
 use ottla_protocol::acl::CLUSTER_NAME;
+use ottla_trees::IndirectSort;
 
 use super::{frame, health, topics};
 use crate::stats::{self, ClusterStats};
@@ -44,7 +45,7 @@ async fn overview(call: Arc<HttpCall>) -> HttpResult<OverviewPage> {
     let mut groups = groups(&call, &stats);
     let group_count = i64::try_from(groups.len()).ok().filter(|_| stats.has_groups);
     groups.retain(|group| !group.lag.is_zero());
-    groups.sort_by_key(|group| Reverse((group.lag_ms.0, group.lag.0)));
+    groups.indirect_sort_by_key(|group| Reverse((group.lag_ms.0, group.lag.0)));
     groups.truncate(LISTED_MAX);
     let is_new = topics.len() <= LISTED_MAX
         && records == 0
@@ -88,7 +89,7 @@ fn plots(stats: &ClusterStats) -> Vec<TimePlot> {
 fn busiest(topics: &[&TopicImage], stats: &ClusterStats) -> Vec<BusyTopic> {
     let known = topics.iter().filter_map(|topic| stats.topics.get_key_value(&topic.name));
     let mut busy: Vec<_> = known.filter(|(_, one)| one.bytes_in > 0.0).collect();
-    busy.sort_by(|(_, one), (_, other)| other.bytes_in.total_cmp(&one.bytes_in));
+    busy.indirect_sort_by(|(_, one), (_, other)| other.bytes_in.total_cmp(&one.bytes_in));
     let lines = busy.iter().take(LISTED_MAX).map(|(name, one)| BusyTopic {
         name: name.to_string(),
         records_in: f64::from(one.records_in).into(),

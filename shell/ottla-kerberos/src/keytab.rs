@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_env::Disk;
 use ottla_sasl::jaas::LoginModule;
+use ottla_trees::IndirectSort;
 
 use crate::crypto::{EncryptionType, Key};
 use crate::principal::Principal;
@@ -64,7 +65,7 @@ impl Keytab {
         let mut keys = Vec::from_iter(
             own.into_iter().rev().filter_map(|entry| Some((entry.version, entry.key?))),
         );
-        keys.sort_by_key(|(version, _)| std::cmp::Reverse(*version));
+        keys.indirect_sort_by_key(|(version, _)| std::cmp::Reverse(*version));
         if keys.is_empty() {
             return Err(format!(
                 "has no AES key for {principal}, and Ottla takes no other; add one with ktadd"

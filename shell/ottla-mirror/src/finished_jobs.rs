@@ -7,6 +7,7 @@ use ottla_client::TopicPartition;
 use ottla_client::copying::queues::{finish_jobs, joined};
 use ottla_client::copying::walk::{RecordWalk, first_record};
 use ottla_env::Env;
+use ottla_trees::IndirectSort;
 
 use crate::context::MirrorContext;
 use crate::error::MirrorError::Target;
@@ -76,7 +77,7 @@ async fn copy_partition<E: Env>(
             copies.push(offset..offset + 1);
         }
     }
-    copies.sort_unstable_by_key(|range| range.start);
+    copies.indirect_sort_by_key(|range| range.start);
     let copies = joined(copies.into_iter());
     if !copies.is_empty() {
         let name = std::slice::from_ref(&route.target.topic);

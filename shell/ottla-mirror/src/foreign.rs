@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use ottla_trees::IndirectSort;
 use serde::{Deserialize, Serialize};
 
 /// The gaps that are too large to hold only the mirror's own transaction markers.
@@ -58,7 +59,7 @@ impl ForeignOffsets {
         let all = self.known.iter().chain(&self.doubtful);
         let parts = all.map(|(start, end)| way.start.max(*start)..way.end.min(*end));
         let mut parts = Vec::from_iter(parts.filter(|part| !part.is_empty()));
-        parts.sort_by_key(|part| part.start);
+        parts.indirect_sort_by_key(|part| part.start);
         parts
     }
 

@@ -13,7 +13,7 @@ use ottla_schema::CompatibilityLevel;
 use ottla_schema::registry::{
     Registry, RegistryRecord, SchemaGuid, SoftDeleted, StoredSchema, Subject, SubjectVersion,
 };
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -195,7 +195,7 @@ impl SchemaTable {
             subject: key.0,
         };
         let mut wanted = Vec::from_iter(wanted.into_iter().map(version));
-        wanted.sort_by_key(|one| one.original.id);
+        wanted.indirect_sort_by_key(|one| one.original.id);
         (wanted, Vec::from_iter(left_out))
     }
 }

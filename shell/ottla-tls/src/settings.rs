@@ -37,13 +37,20 @@ impl TlsSettings {
         value: impl Fn(&str) -> Option<String>,
         file: impl Fn(&Path) -> io::Result<Vec<u8>>,
     ) -> Result<TlsSettings, String> {
+        Self::read_from(&value, &file)
+    }
+
+    fn read_from(
+        value: &dyn Fn(&str) -> Option<String>,
+        file: ReadStore<'_>,
+    ) -> Result<TlsSettings, String> {
         let values = KEYS.iter().filter_map(|key| Some((*key, value(key)?.trim().to_owned())));
         let mut settings =
             TlsSettings { values: values.collect(), keystore: None, truststore: None };
         let inline = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
-        settings.keystore = settings.store("ssl.keystore", &inline, &file)?;
+        settings.keystore = settings.store("ssl.keystore", &inline, file)?;
         settings.truststore =
-            settings.store("ssl.truststore", &["ssl.truststore.certificates"], &file)?;
+            settings.store("ssl.truststore", &["ssl.truststore.certificates"], file)?;
         Ok(settings)
     }
 

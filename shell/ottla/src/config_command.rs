@@ -4,6 +4,7 @@ use ottla_config::explain::{Explanation, explain};
 use ottla_config::keys::{find_broker, keys, listener_base};
 use ottla_config::resolve::{Overrides, scoped_text};
 use ottla_config::{BrokerConfig, KeyDef, Layers, Remark, Scope, UpdateMode, remarks};
+use ottla_trees::IndirectSort;
 
 use ottla_tools::commands::Format;
 use ottla_tools::exit::Exit;
@@ -99,7 +100,7 @@ fn list(scope: Scope, only_set: bool, output: Format, layers: &Layers) -> Exit {
         of_listeners.filter(|key| scope == Scope::Broker && listener_base(key).is_some());
     let mut rows: Vec<(&str, &KeyDef)> =
         rows.chain(of_listeners.filter_map(|key| Some((key, find_broker(key)?)))).collect();
-    rows.sort_by_key(|(name, _)| *name);
+    rows.indirect_sort_by_key(|(name, _)| *name);
     let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let json = || rows.iter().map(|(name, def)| json(name, def, layers));
     let text = match output {

@@ -1,6 +1,8 @@
 //! Environment variables, read like the images apache/kafka, cp-kafka and bitnami/kafka do, so that their compose files
 //! work with Ottla. The caller passes in the variables.
 
+use ottla_trees::IndirectSort;
+
 use crate::definition::Scope;
 use crate::keys;
 use crate::keys::removed;
@@ -108,7 +110,7 @@ impl Environment {
 
     /// Lets `KAFKA_CFG_X` override `KAFKA_X`, whichever of the two variables comes first.
     fn finish(&mut self) {
-        self.settings.sort_by_key(|setting| {
+        self.settings.indirect_sort_by_key(|setting| {
             matches!(&setting.origin, SettingOrigin::Environment { variable } if variable.starts_with(CFG))
         });
         self.ignored.sort();

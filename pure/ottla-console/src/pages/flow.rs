@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
+use ottla_trees::IndirectSort;
 use serde::Serialize;
 
 use crate::layout::{ConsolePage, ConsoleSection};
@@ -142,7 +143,7 @@ impl FlowGraph {
 impl FlowColumn {
     fn busiest(mut boxes: Vec<FlowBox>, unconnected: usize) -> FlowColumn {
         let weight = |one: &FlowBox| (one.sum.records.0.unwrap_or(0.0), one.sum.lag.0.unwrap_or(0));
-        boxes.sort_by(|one, other| {
+        boxes.indirect_sort_by(|one, other| {
             let one = weight(one);
             let other = weight(other);
             other.0.total_cmp(&one.0).then(other.1.cmp(&one.1))

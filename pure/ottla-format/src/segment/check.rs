@@ -7,8 +7,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use crc_fast::{CrcAlgorithm, Digest};
-use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader};
+use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchHeader, Crc32c};
 
 use super::read::CHECKSUM_FROM;
 use crate::epochs::EpochEntry;
@@ -232,7 +231,7 @@ impl CheckedWalk {
     }
 
     fn has_crc(&mut self, source: &impl ReadAt, batch: Range<u64>, crc: u32) -> io::Result<bool> {
-        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        let mut digest = Crc32c::default();
         let mut at = batch.start + CHECKSUM_FROM;
         while at < batch.end {
             let bytes = self.bytes_at(source, at, 1)?;
@@ -243,7 +242,7 @@ impl CheckedWalk {
             digest.update(&bytes[..count]);
             at += count as u64;
         }
-        Ok(digest.finalize() as u32 == crc)
+        Ok(digest.finish() == crc)
     }
 
     fn header_at(&mut self, source: &impl ReadAt, at: u64) -> io::Result<Option<BatchHeader>> {

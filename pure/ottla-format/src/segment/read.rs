@@ -4,9 +4,8 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use crc_fast::{CrcAlgorithm, Digest};
 use ottla_plant::{Plant, planted};
-use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchError, BatchHeader, records};
+use ottla_protocol::records::{BATCH_HEADER_SIZE, BatchError, BatchHeader, Crc32c, records};
 
 use super::walk::HeaderWalk;
 use crate::index::ReadAt;
@@ -183,14 +182,14 @@ impl<'a, S: ReadAt + ?Sized> ReadWindow<'a, S> {
     }
 
     fn checksum(&mut self, mut range: Range<u64>) -> io::Result<u32> {
-        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        let mut digest = Crc32c::default();
         while !range.is_empty() {
             let bytes = self.bytes_at(range.start, 1)?;
             let len = (range.end - range.start).min(bytes.len() as u64);
             digest.update(&bytes[..len as usize]);
             range.start += len;
         }
-        Ok(digest.finalize() as u32)
+        Ok(digest.finish())
     }
 
     /// The bytes of a range that was read. `None` if the window has moved on from its start.

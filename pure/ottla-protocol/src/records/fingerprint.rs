@@ -6,8 +6,8 @@
 use std::fmt;
 
 use bytes::Bytes;
-use crc_fast::{CrcAlgorithm, Digest};
 
+use super::crc::Crc32c;
 use super::record::{Record, RecordRef};
 use crate::Str;
 
@@ -32,13 +32,13 @@ impl RecordFingerprint {
         timestamp: i64,
         fields: impl Iterator<Item = Option<&'a [u8]>>,
     ) -> RecordFingerprint {
-        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        let mut digest = Crc32c::default();
         digest.update(&timestamp.to_be_bytes());
         for field in fields {
             digest.update(&field.map_or(u64::MAX, |bytes| bytes.len() as u64).to_be_bytes());
             digest.update(field.unwrap_or_default());
         }
-        RecordFingerprint(digest.finalize() as u32)
+        RecordFingerprint(digest.finish())
     }
 }
 

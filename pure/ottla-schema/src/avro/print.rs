@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_trees::IndirectSort;
+
 use super::model::{AvroField, AvroSchema, AvroShape, split_name};
 use crate::json_text::{JsonMembers, JsonText};
 
@@ -141,7 +143,7 @@ impl AvroPrinter<'_> {
             AvroForm::Normalized => {
                 let mut sorted: JsonMembers =
                     properties.iter().map(|(key, value)| (key.clone(), value.sorted())).collect();
-                sorted.sort_by(|a, b| a.0.cmp(&b.0));
+                sorted.indirect_sort_by(|a, b| a.0.cmp(&b.0));
                 sorted
             }
         }

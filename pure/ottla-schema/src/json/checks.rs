@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 use serde_json::{Map, Number, Value};
 
 use super::rules::order;
@@ -43,7 +43,7 @@ impl KeywordCheck {
             })?;
         }
         // Check the type first, because a wrong type makes the most useful error message.
-        checks.sort_by_key(|check| !matches!(check, Self::Types(..)));
+        checks.indirect_sort_by_key(|check| !matches!(check, Self::Types(..)));
         checks.shrink_to_fit();
         Ok(checks)
     }
@@ -213,7 +213,7 @@ fn fingerprint(value: &Value) -> String {
             }
             Value::Object(members) => {
                 let mut members: Vec<_> = members.iter().collect();
-                members.sort_by_key(|(name, _)| *name);
+                members.indirect_sort_by_key(|(name, _)| *name);
                 text.push('{');
                 for (name, member) in members {
                     write!(text, "{}:", Quoted(name))?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -41,7 +41,7 @@ pub(super) fn print_file(file: &FileDescriptorProto, sort_imports: bool) -> Stri
     };
     let mut imports: Vec<_> =
         file.dependency.iter().zip(0..).map(|(name, index)| (kind(index), name)).collect();
-    imports.sort_by_key(|(kind, name)| (*kind, sort_imports.then_some(*name)));
+    imports.indirect_sort_by_key(|(kind, name)| (*kind, sort_imports.then_some(*name)));
     let import = |((_, kind), name): ((u8, &str), &String)| {
         format!("import {kind}{};\n", quoted(name.as_bytes()))
     };

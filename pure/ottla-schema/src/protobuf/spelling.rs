@@ -1,6 +1,6 @@
 //! Rewrites a file into one spelling. The order of messages stays, because a record names its message by position.
 
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -33,15 +33,15 @@ fn normalize_types(
 ) {
     for one in enums {
         // The first value is the default, and the first name of a number is the one in JSON.
-        one.value.get_mut(1..).unwrap_or_default().sort_by_key(|value| value.number);
-        one.reserved_range.sort_by_key(|range| range.start);
+        one.value.get_mut(1..).unwrap_or_default().indirect_sort_by_key(|value| value.number);
+        one.reserved_range.indirect_sort_by_key(|range| range.start);
         one.reserved_name.sort();
     }
     for (message, resolved) in messages.iter_mut().zip(resolved) {
         normalize_fields(&mut message.field, &resolved.field);
         normalize_fields(&mut message.extension, &resolved.extension);
-        message.reserved_range.sort_by_key(|range| range.start);
-        message.extension_range.sort_by_key(|range| range.start);
+        message.reserved_range.indirect_sort_by_key(|range| range.start);
+        message.extension_range.indirect_sort_by_key(|range| range.start);
         message.reserved_name.sort();
         normalize_types(&mut message.nested_type, &mut message.enum_type, &resolved.nested_type);
     }
@@ -51,7 +51,7 @@ fn normalize_fields(fields: &mut [FieldDescriptorProto], resolved: &[FieldDescri
     for (field, resolved) in fields.iter_mut().zip(resolved) {
         (field.type_name, field.extendee) = (resolved.type_name.clone(), resolved.extendee.clone());
     }
-    fields.sort_by(|a, b| (&a.extendee, a.number).cmp(&(&b.extendee, b.number)));
+    fields.indirect_sort_by(|a, b| (&a.extendee, a.number).cmp(&(&b.extendee, b.number)));
 }
 
 /// Drops each `json_name` that is the default.

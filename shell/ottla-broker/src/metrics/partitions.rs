@@ -4,6 +4,7 @@ use ottla_env::Env;
 use ottla_metadata::image::PartitionRegistration;
 use ottla_protocol::{Str, Uuid};
 use ottla_replica_manager::HostedPartition;
+use ottla_trees::IndirectSort;
 
 use super::Monitor;
 use super::catalogue as m;
@@ -55,7 +56,7 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
     let mut topics = monitor.node.partitions.topics();
     // For a moment a deleted topic may be here beside a new one of the same name.
     topics.retain(|topic| image.topics.by_id(topic.id).is_some());
-    topics.sort_by(|one, other| one.name.cmp(&other.name));
+    topics.indirect_sort_by(|one, other| one.name.cmp(&other.name));
     for (metric, counter) in OF_TOPICS {
         page.family(metric, |page| {
             topics.iter().for_each(|topic| page.row(&[&topic.name], counter(&topic.meters).get()));

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_config::NodeListener;
 use ottla_env::{Env, Listener as _};
+use ottla_trees::IndirectSort;
 
 /// Largest number of addresses for one host name.
 const ADDRESSES_MAX: usize = 16;
@@ -125,7 +126,7 @@ async fn addresses<E: Env>(env: &E, listener: &NodeListener) -> io::Result<Vec<S
         Ok(ip) => Ok(at(&[ip])),
         Err(_) => {
             let mut found = env.resolve(host, listener.port).await?;
-            found.sort_by_key(|address| (address.is_ipv6(), *address));
+            found.indirect_sort_by_key(|address| (address.is_ipv6(), *address));
             found.dedup();
             found.truncate(ADDRESSES_MAX);
             if found.is_empty() {

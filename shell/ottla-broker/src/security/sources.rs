@@ -67,6 +67,8 @@ impl PeerSource {
     }
 }
 
+// The commands call this too, and share this copy (ADR 31).
+#[inline(never)]
 pub(super) fn tls_settings(
     disk: &impl Disk,
     layers: &Layers,

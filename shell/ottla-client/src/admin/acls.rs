@@ -1,6 +1,6 @@
 //! ACLs: the rights of users on topics, groups, transactional ids and the cluster.
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::Str;
 use ottla_protocol::acl::{
     ANY, AclOperation, AclPatternType, AclPermission, AclResourceType, MATCH,
@@ -78,24 +78,28 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that the cluster returns for the first ACL that it rejects. It may have added the others.
     pub async fn create_acls(&self, acls: &[AclBinding]) -> Result<()> {
-        let creations = acls.iter().map(|acl| AclCreation {
-            resource_type: acl.resource_type.code(),
-            resource_name: acl.name.clone(),
-            resource_pattern_type: acl.pattern_type.code(),
-            principal: acl.principal.clone(),
-            host: acl.host.clone(),
-            operation: acl.operation.code(),
-            permission_type: acl.permission.code(),
-            ..Default::default()
-        });
-        let request = CreateAclsRequest { creations: creations.collect(), ..Default::default() };
-        let answered = self.client.retry(Target::Controller, &request, |response| {
-            response.results.iter().zip(acls).try_for_each(|(result, acl)| {
-                let doing = || format!("add an ACL for {} on {:?}", acl.principal, acl.name);
-                Error::check(result.error_code, doing, result.error_message.as_deref())
-            })
-        });
-        answered.await.map(|_| ())
+        compile_once(async move {
+            let creations = acls.iter().map(|acl| AclCreation {
+                resource_type: acl.resource_type.code(),
+                resource_name: acl.name.clone(),
+                resource_pattern_type: acl.pattern_type.code(),
+                principal: acl.principal.clone(),
+                host: acl.host.clone(),
+                operation: acl.operation.code(),
+                permission_type: acl.permission.code(),
+                ..Default::default()
+            });
+            let request =
+                CreateAclsRequest { creations: creations.collect(), ..Default::default() };
+            let answered = self.client.retry(Target::Controller, &request, |response| {
+                response.results.iter().zip(acls).try_for_each(|(result, acl)| {
+                    let doing = || format!("add an ACL for {} on {:?}", acl.principal, acl.name);
+                    Error::check(result.error_code, doing, result.error_message.as_deref())
+                })
+            });
+            answered.await.map(|_| ())
+        })
+        .await
     }
 
     /// Lists the ACLs that match, sorted.
@@ -103,34 +107,37 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that the cluster returns, or an ACL with a code that this client does not know.
     pub async fn list_acls(&self, filter: &AclFilter) -> Result<Vec<AclBinding>> {
-        let filter = encoded(filter);
-        let request = DescribeAclsRequest {
-            resource_type_filter: filter.resource_type_filter,
-            resource_name_filter: filter.resource_name_filter,
-            pattern_type_filter: filter.pattern_type_filter,
-            principal_filter: filter.principal_filter,
-            host_filter: filter.host_filter,
-            operation: filter.operation,
-            permission_type: filter.permission_type,
-            ..Default::default()
-        };
-        let doing = || "list ACLs".to_owned();
-        let answered = self.client.retry(Target::Any, &request, |response| {
-            Error::check(response.error_code, doing, response.error_message.as_deref())
-        });
-        sorted(answered.await?.resources.iter().flat_map(|resource| {
-            resource.acls.iter().map(|acl| {
-                Some(AclBinding {
-                    resource_type: AclResourceType::from_code(resource.resource_type)?,
-                    name: resource.resource_name.clone(),
-                    pattern_type: AclPatternType::from_code(resource.pattern_type)?,
-                    principal: acl.principal.clone(),
-                    host: acl.host.clone(),
-                    operation: AclOperation::from_code(acl.operation)?,
-                    permission: AclPermission::from_code(acl.permission_type)?,
+        compile_once(async move {
+            let filter = encoded(filter);
+            let request = DescribeAclsRequest {
+                resource_type_filter: filter.resource_type_filter,
+                resource_name_filter: filter.resource_name_filter,
+                pattern_type_filter: filter.pattern_type_filter,
+                principal_filter: filter.principal_filter,
+                host_filter: filter.host_filter,
+                operation: filter.operation,
+                permission_type: filter.permission_type,
+                ..Default::default()
+            };
+            let doing = || "list ACLs".to_owned();
+            let answered = self.client.retry(Target::Any, &request, |response| {
+                Error::check(response.error_code, doing, response.error_message.as_deref())
+            });
+            sorted(answered.await?.resources.iter().flat_map(|resource| {
+                resource.acls.iter().map(|acl| {
+                    Some(AclBinding {
+                        resource_type: AclResourceType::from_code(resource.resource_type)?,
+                        name: resource.resource_name.clone(),
+                        pattern_type: AclPatternType::from_code(resource.pattern_type)?,
+                        principal: acl.principal.clone(),
+                        host: acl.host.clone(),
+                        operation: AclOperation::from_code(acl.operation)?,
+                        permission: AclPermission::from_code(acl.permission_type)?,
+                    })
                 })
-            })
-        }))
+            }))
+        })
+        .await
     }
 
     /// Deletes the ACLs that match one of the filters, and returns them sorted. After a retry the result lacks those
@@ -139,29 +146,32 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that the cluster returns, or a deleted ACL with a code that this client does not know.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<AclBinding>> {
-        let filters = filters.iter().map(encoded).collect();
-        let request = DeleteAclsRequest { filters, ..Default::default() };
-        let doing = || "delete ACLs".to_owned();
-        let answered = self.client.retry(Target::Controller, &request, |response| {
-            response.filter_results.iter().try_for_each(|result| {
-                Error::check(result.error_code, doing, result.error_message.as_deref())?;
-                result.matching_acls.iter().try_for_each(|acl| {
-                    Error::check(acl.error_code, doing, acl.error_message.as_deref())
+        compile_once(async move {
+            let filters = filters.iter().map(encoded).collect();
+            let request = DeleteAclsRequest { filters, ..Default::default() };
+            let doing = || "delete ACLs".to_owned();
+            let answered = self.client.retry(Target::Controller, &request, |response| {
+                response.filter_results.iter().try_for_each(|result| {
+                    Error::check(result.error_code, doing, result.error_message.as_deref())?;
+                    result.matching_acls.iter().try_for_each(|acl| {
+                        Error::check(acl.error_code, doing, acl.error_message.as_deref())
+                    })
                 })
-            })
-        });
-        let results = answered.await?.filter_results;
-        sorted(results.into_iter().flat_map(|result| result.matching_acls).map(|acl| {
-            Some(AclBinding {
-                resource_type: AclResourceType::from_code(acl.resource_type)?,
-                name: acl.resource_name,
-                pattern_type: AclPatternType::from_code(acl.pattern_type)?,
-                principal: acl.principal,
-                host: acl.host,
-                operation: AclOperation::from_code(acl.operation)?,
-                permission: AclPermission::from_code(acl.permission_type)?,
-            })
-        }))
+            });
+            let results = answered.await?.filter_results;
+            sorted(results.into_iter().flat_map(|result| result.matching_acls).map(|acl| {
+                Some(AclBinding {
+                    resource_type: AclResourceType::from_code(acl.resource_type)?,
+                    name: acl.resource_name,
+                    pattern_type: AclPatternType::from_code(acl.pattern_type)?,
+                    principal: acl.principal,
+                    host: acl.host,
+                    operation: AclOperation::from_code(acl.operation)?,
+                    permission: AclPermission::from_code(acl.permission_type)?,
+                })
+            }))
+        })
+        .await
     }
 }
 

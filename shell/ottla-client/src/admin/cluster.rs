@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::describe_quorum_response::{Listener, ReplicaState};
 use ottla_protocol::messages::{
@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
     UnregisterBrokerRequest,
 };
 use ottla_protocol::{Str, Uuid};
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use super::Admin;
 use crate::client::Target;
@@ -142,28 +142,31 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// If no broker answers.
     pub async fn describe_brokers(&self) -> Result<ClusterDescription> {
-        // Before version 2, the response contains only brokers that serve clients.
-        let include_fenced_brokers = self.client.version::<DescribeClusterRequest>(Target::Any);
-        let include_fenced_brokers = include_fenced_brokers.await? >= 2;
-        let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
-        let answered = self.client.retry(Target::Any, &request, |response| {
-            let message = response.error_message.as_deref();
-            Error::check(response.error_code, || "describe the cluster".to_owned(), message)
-        });
-        let response = answered.await?;
-        let mut brokers: Vec<BrokerListing> = response
-            .brokers
-            .into_iter()
-            .map(|broker| BrokerListing {
-                id: broker.broker_id,
-                host: broker.host,
-                port: broker.port,
-                rack: broker.rack,
-                fenced: broker.is_fenced,
-            })
-            .collect();
-        brokers.sort_by_key(|broker| broker.id);
-        Ok(ClusterDescription { cluster_id: response.cluster_id, brokers })
+        compile_once(async move {
+            // Before version 2, the response contains only brokers that serve clients.
+            let include_fenced_brokers = self.client.version::<DescribeClusterRequest>(Target::Any);
+            let include_fenced_brokers = include_fenced_brokers.await? >= 2;
+            let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
+            let answered = self.client.retry(Target::Any, &request, |response| {
+                let message = response.error_message.as_deref();
+                Error::check(response.error_code, || "describe the cluster".to_owned(), message)
+            });
+            let response = answered.await?;
+            let mut brokers: Vec<BrokerListing> = response
+                .brokers
+                .into_iter()
+                .map(|broker| BrokerListing {
+                    id: broker.broker_id,
+                    host: broker.host,
+                    port: broker.port,
+                    rack: broker.rack,
+                    fenced: broker.is_fenced,
+                })
+                .collect();
+            brokers.indirect_sort_by_key(|broker| broker.id);
+            Ok(ClusterDescription { cluster_id: response.cluster_id, brokers })
+        })
+        .await
     }
 
     /// Requests the state of the metadata quorum.

@@ -1,6 +1,6 @@
 //! Configurations of topics, brokers and groups.
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_protocol::messages::incremental_alter_configs_request::{
@@ -152,29 +152,32 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that the cluster returns.
     pub async fn describe_configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>> {
-        let (resource_type, resource_name) = resource.code_and_name();
-        let requested = DescribeConfigsResource {
-            resource_type,
-            resource_name,
-            configuration_keys: None,
-            ..DescribeConfigsResource::default()
-        };
-        let documented = self.client.version::<DescribeConfigsRequest>(Target::Any).await? >= 3;
-        let request = DescribeConfigsRequest {
-            resources: vec![requested],
-            include_synonyms: true,
-            include_documentation: documented,
-            ..DescribeConfigsRequest::default()
-        };
-        let doing = || format!("read the configuration of {}", resource.in_words());
-        let answered = self.client.retry(resource.target(Target::Any), &request, |response| {
-            let mut results = response.results.iter();
-            results.try_for_each(|answer| {
-                Error::check(answer.error_code, doing, answer.error_message.as_deref())
-            })
-        });
-        let results = answered.await?.results.into_iter();
-        Ok(results.flat_map(|result| result.configs).map(ConfigEntry::from_answer).collect())
+        compile_once(async move {
+            let (resource_type, resource_name) = resource.code_and_name();
+            let requested = DescribeConfigsResource {
+                resource_type,
+                resource_name,
+                configuration_keys: None,
+                ..DescribeConfigsResource::default()
+            };
+            let documented = self.client.version::<DescribeConfigsRequest>(Target::Any).await? >= 3;
+            let request = DescribeConfigsRequest {
+                resources: vec![requested],
+                include_synonyms: true,
+                include_documentation: documented,
+                ..DescribeConfigsRequest::default()
+            };
+            let doing = || format!("read the configuration of {}", resource.in_words());
+            let answered = self.client.retry(resource.target(Target::Any), &request, |response| {
+                let mut results = response.results.iter();
+                results.try_for_each(|answer| {
+                    Error::check(answer.error_code, doing, answer.error_message.as_deref())
+                })
+            });
+            let results = answered.await?.results.into_iter();
+            Ok(results.flat_map(|result| result.configs).map(ConfigEntry::from_answer).collect())
+        })
+        .await
     }
 
     /// Changes some settings of a resource. The others keep their values.
@@ -198,44 +201,47 @@ impl<E: Env> Admin<E> {
         changes: &[ConfigChange],
         validate_only: bool,
     ) -> Result<()> {
-        let (resource_type, resource_name) = resource.code_and_name();
-        let altered = |change: &ConfigChange| {
-            let (name, config_operation, value) = match change {
-                ConfigChange::Set(name, value) => (name, 0, Some(value)),
-                ConfigChange::Delete(name) => (name, 1, None),
-                ConfigChange::Append(name, value) => (name, 2, Some(value)),
-                ConfigChange::Subtract(name, value) => (name, 3, Some(value)),
+        compile_once(async move {
+            let (resource_type, resource_name) = resource.code_and_name();
+            let altered = |change: &ConfigChange| {
+                let (name, config_operation, value) = match change {
+                    ConfigChange::Set(name, value) => (name, 0, Some(value)),
+                    ConfigChange::Delete(name) => (name, 1, None),
+                    ConfigChange::Append(name, value) => (name, 2, Some(value)),
+                    ConfigChange::Subtract(name, value) => (name, 3, Some(value)),
+                };
+                AlterableConfig {
+                    name: name.clone(),
+                    config_operation,
+                    value: value.cloned(),
+                    ..AlterableConfig::default()
+                }
             };
-            AlterableConfig {
-                name: name.clone(),
-                config_operation,
-                value: value.cloned(),
-                ..AlterableConfig::default()
-            }
-        };
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![AlterConfigsResource {
-                resource_type,
-                resource_name,
-                configs: changes.iter().map(altered).collect(),
-                ..AlterConfigsResource::default()
-            }],
-            validate_only,
-            ..IncrementalAlterConfigsRequest::default()
-        };
-        let doing = || format!("change the configuration of {}", resource.in_words());
-        let check = |response: &IncrementalAlterConfigsResponse| {
-            let mut responses = response.responses.iter();
-            responses.try_for_each(|answer| {
-                Error::check(answer.error_code, doing, answer.error_message.as_deref())
-            })
-        };
-        let answered = self.client.retry(target, &request, |response| match check(response) {
-            // Do not retry: Kafka calls this error retriable, but the controller knows all topics. The `check` below returns the
-            // error.
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
-            other => other,
-        });
-        check(&answered.await?)
+            let request = IncrementalAlterConfigsRequest {
+                resources: vec![AlterConfigsResource {
+                    resource_type,
+                    resource_name,
+                    configs: changes.iter().map(altered).collect(),
+                    ..AlterConfigsResource::default()
+                }],
+                validate_only,
+                ..IncrementalAlterConfigsRequest::default()
+            };
+            let doing = || format!("change the configuration of {}", resource.in_words());
+            let check = |response: &IncrementalAlterConfigsResponse| {
+                let mut responses = response.responses.iter();
+                responses.try_for_each(|answer| {
+                    Error::check(answer.error_code, doing, answer.error_message.as_deref())
+                })
+            };
+            let answered = self.client.retry(target, &request, |response| match check(response) {
+                // Do not retry: Kafka calls this error retriable, but the controller knows all topics. The `check` below returns the
+                // error.
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
+                other => other,
+            });
+            check(&answered.await?)
+        })
+        .await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use ottla_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
     DescribeGroupsRequest, ListGroupsRequest, OffsetDeleteRequest,
 };
 use ottla_protocol::{Decoder, ErrorCode, Message, Str};
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use super::Admin;
 use super::overlap::overlapped;
@@ -77,19 +77,22 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// If a broker does not answer, because the list would be incomplete.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
-        let cluster = self.client.metadata(Some(&[])).await?;
-        let mut found = Vec::new();
-        for broker in cluster.brokers.keys() {
-            let request = ListGroupsRequest::default();
-            let doing = || "list groups".to_owned();
-            let answered = self.client.retry(Target::Broker(*broker), &request, |response| {
-                Error::check(response.error_code, doing, None)
-            });
-            let listed = answered.await?.groups.into_iter();
-            found.extend(listed.map(|listed| GroupListing::of(listed, *broker)));
-        }
-        found.sort_by(|one, other| one.group.cmp(&other.group));
-        Ok(found)
+        compile_once(async move {
+            let cluster = self.client.metadata(Some(&[])).await?;
+            let mut found = Vec::new();
+            for broker in cluster.brokers.keys() {
+                let request = ListGroupsRequest::default();
+                let doing = || "list groups".to_owned();
+                let answered = self.client.retry(Target::Broker(*broker), &request, |response| {
+                    Error::check(response.error_code, doing, None)
+                });
+                let listed = answered.await?.groups.into_iter();
+                found.extend(listed.map(|listed| GroupListing::of(listed, *broker)));
+            }
+            found.indirect_sort_by(|one, other| one.group.cmp(&other.group));
+            Ok(found)
+        })
+        .await
     }
 
     /// Describes a group of any protocol, and its members. Older brokers describe a group that does not exist as "Dead".
@@ -108,18 +111,21 @@ impl<E: Env> Admin<E> {
         &self,
         group: &Str,
     ) -> Result<(&'static str, GroupDescription)> {
-        let described = self.describe_classic_group(group).await;
-        let is_missing = match &described {
-            Ok(described) => described.state == "Dead",
-            Err(error) => error.code() == Some(ErrorCode::GroupIdNotFound),
-        };
-        if is_missing && let Ok(consumers) = self.describe_consumer_group(group).await {
-            return Ok(("consumer", consumers));
-        }
-        if is_missing && let Ok(streams) = self.describe_streams_group(group).await {
-            return Ok(("streams", streams.as_group()));
-        }
-        described.map(|described| ("classic", described))
+        compile_once(async move {
+            let described = self.describe_classic_group(group).await;
+            let is_missing = match &described {
+                Ok(described) => described.state == "Dead",
+                Err(error) => error.code() == Some(ErrorCode::GroupIdNotFound),
+            };
+            if is_missing && let Ok(consumers) = self.describe_consumer_group(group).await {
+                return Ok(("consumer", consumers));
+            }
+            if is_missing && let Ok(streams) = self.describe_streams_group(group).await {
+                return Ok(("streams", streams.as_group()));
+            }
+            described.map(|described| ("classic", described))
+        })
+        .await
     }
 
     /// Like [`Admin::describe_typed_group`] for many groups, with overlapping requests. The results are in order, and end
@@ -128,7 +134,8 @@ impl<E: Env> Admin<E> {
         &self,
         groups: &[Str],
     ) -> Vec<Result<(&'static str, GroupDescription)>> {
-        overlapped(groups.iter().map(|group| self.describe_typed_group(group)).collect()).await
+        let calls = groups.iter().map(|group| self.describe_typed_group(group)).collect();
+        compile_once(overlapped(calls)).await
     }
 
     /// Describes a group of KIP-848. Older brokers do not know the request.

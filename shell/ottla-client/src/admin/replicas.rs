@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -117,26 +117,29 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// If the controller does not answer.
     pub async fn list_reassignments(&self) -> Result<BTreeMap<TopicPartition, Reassignment>> {
-        let request = ListPartitionReassignmentsRequest {
-            timeout_ms: self.timeout_ms(),
-            topics: None,
-            ..ListPartitionReassignmentsRequest::default()
-        };
-        let answered = self.client.retry(Target::Controller, &request, |response| {
-            let message = response.error_message.as_deref();
-            Error::check(response.error_code, || "list moves of replicas".to_owned(), message)
-        });
-        let mut found = BTreeMap::new();
-        for topic in answered.await?.topics {
-            for partition in topic.partitions {
-                let key = TopicPartition::new(topic.name.clone(), partition.partition_index);
-                let adding = partition.adding_replicas;
-                let removing = partition.removing_replicas;
-                let replicas = partition.replicas;
-                found.insert(key, Reassignment { replicas, adding, removing });
+        compile_once(async move {
+            let request = ListPartitionReassignmentsRequest {
+                timeout_ms: self.timeout_ms(),
+                topics: None,
+                ..ListPartitionReassignmentsRequest::default()
+            };
+            let answered = self.client.retry(Target::Controller, &request, |response| {
+                let message = response.error_message.as_deref();
+                Error::check(response.error_code, || "list moves of replicas".to_owned(), message)
+            });
+            let mut found = BTreeMap::new();
+            for topic in answered.await?.topics {
+                for partition in topic.partitions {
+                    let key = TopicPartition::new(topic.name.clone(), partition.partition_index);
+                    let adding = partition.adding_replicas;
+                    let removing = partition.removing_replicas;
+                    let replicas = partition.replicas;
+                    found.insert(key, Reassignment { replicas, adding, removing });
+                }
             }
-        }
-        Ok(found)
+            Ok(found)
+        })
+        .await
     }
 
     /// Elects leaders for these partitions, or with `None` for all that need one. A partition that already has the

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -17,7 +17,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::private_fields::{FromBeginning, GivenUp};
 use ottla_protocol::{Str, Uuid};
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use super::{Admin, ConfigChange, GroupListing, Resource};
 use crate::client::CoordinatorKind;
@@ -100,26 +100,30 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that the coordinator returns: GROUP_ID_NOT_FOUND also for a group of another type.
     pub async fn describe_share_group(&self, group: &Str) -> Result<ShareGroupDescription> {
-        let request =
-            ShareGroupDescribeRequest { group_ids: vec![group.clone()], ..Default::default() };
-        let doing = || format!("describe share group \"{group}\"");
-        let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
-            let mut groups = response.groups.iter();
-            groups.try_for_each(|one| check(one.error_code, doing, &one.error_message))
-        });
-        let (mut response, coordinator) = answered.await?;
-        let described = response.groups.pop().ok_or_else(|| Error::answer(-1, doing(), None))?;
-        let mut members = Vec::from_iter(described.members.into_iter().map(member));
-        members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
-        Ok(ShareGroupDescription {
-            group: described.group_id,
-            state: described.group_state,
-            group_epoch: described.group_epoch,
-            assignment_epoch: described.assignment_epoch,
-            assignor: described.assignor_name,
-            coordinator,
-            members,
+        compile_once(async move {
+            let request =
+                ShareGroupDescribeRequest { group_ids: vec![group.clone()], ..Default::default() };
+            let doing = || format!("describe share group \"{group}\"");
+            let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
+                let mut groups = response.groups.iter();
+                groups.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+            });
+            let (mut response, coordinator) = answered.await?;
+            let described =
+                response.groups.pop().ok_or_else(|| Error::answer(-1, doing(), None))?;
+            let mut members = Vec::from_iter(described.members.into_iter().map(member));
+            members.indirect_sort_by(|one, other| one.member_id.cmp(&other.member_id));
+            Ok(ShareGroupDescription {
+                group: described.group_id,
+                state: described.group_state,
+                group_epoch: described.group_epoch,
+                assignment_epoch: described.assignment_epoch,
+                assignor: described.assignor_name,
+                coordinator,
+                members,
+            })
         })
+        .await
     }
 
     /// Reads the start offset and the lag of each partition in which a share group has state. A group that does not
@@ -131,38 +135,44 @@ impl<E: Env> Admin<E> {
         &self,
         group: &Str,
     ) -> Result<BTreeMap<TopicPartition, ShareGroupOffset>> {
-        let asked = DescribeShareGroupOffsetsRequestGroup {
-            group_id: group.clone(),
-            topics: None,
-            ..Default::default()
-        };
-        let request = DescribeShareGroupOffsetsRequest {
-            groups: vec![asked],
-            unknown_tagged_fields: vec![GivenUp::question()],
-        };
-        let doing = || format!("read the offsets of share group \"{group}\"");
-        let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
-            response.groups.iter().try_for_each(|one| {
-                check(one.error_code, doing, &one.error_message)?;
-                // A topic that was just deleted must not hide the others.
-                let partitions = one.topics.iter().flat_map(|topic| &topic.partitions);
-                let mut kept = partitions.filter(|partition| !is_missing(partition.error_code));
-                kept.try_for_each(|one| check(one.error_code, doing, &one.error_message))
-            })
-        });
-        let mut found = BTreeMap::new();
-        for topic in answered.await?.0.groups.into_iter().flat_map(|one| one.topics) {
-            for one in topic.partitions.iter().filter(|one| one.error_code == 0) {
-                let offset = ShareGroupOffset {
-                    start: (one.start_offset >= 0).then_some(one.start_offset),
-                    leader_epoch: (one.leader_epoch >= 0).then_some(one.leader_epoch),
-                    lag: (one.lag >= 0).then_some(one.lag),
-                    given_up: GivenUp::among(&one.unknown_tagged_fields),
-                };
-                found.insert(TopicPartition::new(&topic.topic_name, one.partition_index), offset);
+        compile_once(async move {
+            let asked = DescribeShareGroupOffsetsRequestGroup {
+                group_id: group.clone(),
+                topics: None,
+                ..Default::default()
+            };
+            let request = DescribeShareGroupOffsetsRequest {
+                groups: vec![asked],
+                unknown_tagged_fields: vec![GivenUp::question()],
+            };
+            let doing = || format!("read the offsets of share group \"{group}\"");
+            let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
+                response.groups.iter().try_for_each(|one| {
+                    check(one.error_code, doing, &one.error_message)?;
+                    // A topic that was just deleted must not hide the others.
+                    let partitions = one.topics.iter().flat_map(|topic| &topic.partitions);
+                    let mut kept = partitions.filter(|partition| !is_missing(partition.error_code));
+                    kept.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+                })
+            });
+            let mut found = BTreeMap::new();
+            for topic in answered.await?.0.groups.into_iter().flat_map(|one| one.topics) {
+                for one in topic.partitions.iter().filter(|one| one.error_code == 0) {
+                    let offset = ShareGroupOffset {
+                        start: (one.start_offset >= 0).then_some(one.start_offset),
+                        leader_epoch: (one.leader_epoch >= 0).then_some(one.leader_epoch),
+                        lag: (one.lag >= 0).then_some(one.lag),
+                        given_up: GivenUp::among(&one.unknown_tagged_fields),
+                    };
+                    found.insert(
+                        TopicPartition::new(&topic.topic_name, one.partition_index),
+                        offset,
+                    );
+                }
             }
-        }
-        Ok(found)
+            Ok(found)
+        })
+        .await
     }
 
     /// Sets start offsets of a share group, and creates the group if it is missing. The group forgets which records of
@@ -176,36 +186,39 @@ impl<E: Env> Admin<E> {
         group: &Str,
         to: &BTreeMap<TopicPartition, i64>,
     ) -> Result<()> {
-        let partitions = Vec::from_iter(to.keys().cloned());
-        let topics = offsets::group_by_topic(&partitions).into_iter().map(|(name, indexes)| {
-            let partitions =
-                indexes.into_iter().map(|index| AlterShareGroupOffsetsRequestPartition {
-                    partition_index: index,
-                    start_offset: to[&TopicPartition::new(&name, index)],
+        compile_once(async move {
+            let partitions = Vec::from_iter(to.keys().cloned());
+            let topics = offsets::group_by_topic(&partitions).into_iter().map(|(name, indexes)| {
+                let partitions =
+                    indexes.into_iter().map(|index| AlterShareGroupOffsetsRequestPartition {
+                        partition_index: index,
+                        start_offset: to[&TopicPartition::new(&name, index)],
+                        ..Default::default()
+                    });
+                let partitions = partitions.collect();
+                AlterShareGroupOffsetsRequestTopic {
+                    topic_name: name,
+                    partitions,
                     ..Default::default()
-                });
-            let partitions = partitions.collect();
-            AlterShareGroupOffsetsRequestTopic {
-                topic_name: name,
-                partitions,
+                }
+            });
+            let request = AlterShareGroupOffsetsRequest {
+                group_id: group.clone(),
+                topics: topics.collect(),
                 ..Default::default()
-            }
-        });
-        let request = AlterShareGroupOffsetsRequest {
-            group_id: group.clone(),
-            topics: topics.collect(),
-            ..Default::default()
-        };
-        let doing = || format!("set the offsets of share group \"{group}\"");
-        let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
-            check(response.error_code, doing, &response.error_message)?;
-            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-            let mut known = partitions.filter(|partition| !is_missing(partition.error_code));
-            known.try_for_each(|one| check(one.error_code, doing, &one.error_message))
-        });
-        let topics = answered.await?.0.responses;
-        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+            };
+            let doing = || format!("set the offsets of share group \"{group}\"");
+            let answered = self.client.retry_coordinator(GROUP, group, &request, |response| {
+                check(response.error_code, doing, &response.error_message)?;
+                let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+                let mut known = partitions.filter(|partition| !is_missing(partition.error_code));
+                known.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+            });
+            let topics = answered.await?.0.responses;
+            let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+            partitions.try_for_each(|one| check(one.error_code, doing, &one.error_message))
+        })
+        .await
     }
 
     /// Gives a share group state in the partitions of a topic that lack it, and creates the group if it is missing. They

@@ -1,6 +1,6 @@
 //! The state and the health of a whole cluster, from the responses of all its nodes.
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 
 use super::Admin;
 use crate::error::Result;
@@ -24,6 +24,6 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// If no bootstrap address answers, or the user may not describe the cluster.
     pub async fn cluster_status(&self) -> Result<ClusterStatus> {
-        ask::ask_cluster(&self.client).await.map(view::view)
+        compile_once(ask::ask_cluster(&self.client)).await.map(view::view)
     }
 }

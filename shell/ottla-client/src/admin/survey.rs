@@ -4,9 +4,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::Str;
 use ottla_protocol::messages::ListGroupsRequest;
+use ottla_trees::IndirectSort;
 
 use super::round::FailedBrokers;
 use super::{Admin, GroupDescription, GroupListing, GroupMember, PartitionLag, UnreadRecords};
@@ -124,18 +125,21 @@ impl<E: Env> Admin<E> {
         listings: Vec<GroupListing>,
         failed: FailedBrokers,
     ) -> Result<GroupSurvey> {
-        let mut survey = GroupSurvey::of(listings, failed);
-        self.add_committed(&mut survey).await;
-        self.add_members(&mut survey).await;
-        // Read the end offsets last. Otherwise a busy group would seem to have committed beyond them.
-        self.add_ends(&mut survey).await?;
-        Ok(survey)
+        compile_once(async move {
+            let mut survey = GroupSurvey::of(listings, failed);
+            self.add_committed(&mut survey).await;
+            self.add_members(&mut survey).await;
+            // Read the end offsets last. Otherwise a busy group would seem to have committed beyond them.
+            self.add_ends(&mut survey).await?;
+            Ok(survey)
+        })
+        .await
     }
 }
 
 impl GroupSurvey {
     fn of(mut listings: Vec<GroupListing>, failed: FailedBrokers) -> GroupSurvey {
-        listings.sort_by(|one, other| one.group.cmp(&other.group));
+        listings.indirect_sort_by(|one, other| one.group.cmp(&other.group));
         // While a coordinator moves, two brokers may list a group.
         listings.dedup_by(|one, other| one.group == other.group);
         let groups = listings.into_iter().map(|listing| GroupOverview {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -74,21 +74,24 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that the cluster returns, such as TOPIC_ALREADY_EXISTS.
     pub async fn create_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<Uuid> {
-        let request = CreateTopicsRequest {
-            topics: vec![topic.to_creatable()],
-            timeout_ms: self.timeout_ms(),
-            validate_only,
-            ..CreateTopicsRequest::default()
-        };
-        let doing = || format!("create topic \"{}\"", topic.name);
-        let answered = self.client.retry(Target::Controller, &request, |response| {
-            let answer = response.topics.iter().find(|answer| answer.name == topic.name);
-            let code = answer.map_or(-1, |answer| answer.error_code);
-            Error::check(code, doing, answer.and_then(|answer| answer.error_message.as_deref()))
-        });
-        let response = answered.await?;
-        self.client.forget(&topic.name);
-        Ok(response.topics.first().map_or(Uuid::ZERO, |answer| answer.topic_id))
+        compile_once(async move {
+            let request = CreateTopicsRequest {
+                topics: vec![topic.to_creatable()],
+                timeout_ms: self.timeout_ms(),
+                validate_only,
+                ..CreateTopicsRequest::default()
+            };
+            let doing = || format!("create topic \"{}\"", topic.name);
+            let answered = self.client.retry(Target::Controller, &request, |response| {
+                let answer = response.topics.iter().find(|answer| answer.name == topic.name);
+                let code = answer.map_or(-1, |answer| answer.error_code);
+                Error::check(code, doing, answer.and_then(|answer| answer.error_message.as_deref()))
+            });
+            let response = answered.await?;
+            self.client.forget(&topic.name);
+            Ok(response.topics.first().map_or(Uuid::ZERO, |answer| answer.topic_id))
+        })
+        .await
     }
 
     /// Deletes a topic with all its records.
@@ -129,28 +132,31 @@ impl<E: Env> Admin<E> {
         count: i32,
         validate_only: bool,
     ) -> Result<()> {
-        let topic = CreatePartitionsTopic {
-            name: name.clone(),
-            count,
-            assignments: None,
-            ..CreatePartitionsTopic::default()
-        };
-        let request = CreatePartitionsRequest {
-            topics: vec![topic],
-            timeout_ms: self.timeout_ms(),
-            validate_only,
-            ..CreatePartitionsRequest::default()
-        };
-        let doing = || format!("set the partitions of topic \"{name}\" to {count}");
-        let answered = self.client.retry(Target::Controller, &request, |response| {
-            let mut results = response.results.iter();
-            results.try_for_each(|answer| {
-                Error::check(answer.error_code, doing, answer.error_message.as_deref())
-            })
-        });
-        answered.await?;
-        self.client.forget(name);
-        Ok(())
+        compile_once(async move {
+            let topic = CreatePartitionsTopic {
+                name: name.clone(),
+                count,
+                assignments: None,
+                ..CreatePartitionsTopic::default()
+            };
+            let request = CreatePartitionsRequest {
+                topics: vec![topic],
+                timeout_ms: self.timeout_ms(),
+                validate_only,
+                ..CreatePartitionsRequest::default()
+            };
+            let doing = || format!("set the partitions of topic \"{name}\" to {count}");
+            let answered = self.client.retry(Target::Controller, &request, |response| {
+                let mut results = response.results.iter();
+                results.try_for_each(|answer| {
+                    Error::check(answer.error_code, doing, answer.error_message.as_deref())
+                })
+            });
+            answered.await?;
+            self.client.forget(name);
+            Ok(())
+        })
+        .await
     }
 
     /// Lists all topics.

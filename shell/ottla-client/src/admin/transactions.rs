@@ -8,6 +8,7 @@ use ottla_protocol::messages::describe_transactions_response::TransactionState;
 use ottla_protocol::messages::{
     DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
 };
+use ottla_trees::IndirectSort;
 
 use super::Admin;
 use super::round::FailedBrokers;
@@ -114,7 +115,7 @@ impl<E: Env> Admin<E> {
                 }
             }));
         }
-        found.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
+        found.indirect_sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
         Ok(found)
     }
 
@@ -170,7 +171,7 @@ impl<E: Env> Admin<E> {
             });
             open.extend(described.map(|one| transaction_of(one, broker)));
         }
-        open.sort_by_key(|one| one.start_ms);
+        open.indirect_sort_by_key(|one| one.start_ms);
         Ok((open, failed))
     }
 

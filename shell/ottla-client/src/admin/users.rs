@@ -1,7 +1,7 @@
 //! Users with a SCRAM password (KIP-554).
 
 use bytes::Bytes;
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -33,17 +33,21 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that the cluster returns.
     pub async fn list_users(&self) -> Result<Vec<UserListing>> {
-        let request = DescribeUserScramCredentialsRequest::default();
-        let doing = || "list users".to_owned();
-        let answered = self.client.retry(Target::Any, &request, |response| {
-            Error::check(response.error_code, doing, response.error_message.as_deref())
-        });
-        let users = answered.await?.results.into_iter().map(|result| {
-            let codes = result.credential_infos.iter().map(|info| info.mechanism);
-            let mechanisms = codes.filter_map(ScramMechanism::by_code).map(ScramMechanism::name);
-            UserListing { name: result.user, mechanisms: mechanisms.collect() }
-        });
-        Ok(users.collect())
+        compile_once(async move {
+            let request = DescribeUserScramCredentialsRequest::default();
+            let doing = || "list users".to_owned();
+            let answered = self.client.retry(Target::Any, &request, |response| {
+                Error::check(response.error_code, doing, response.error_message.as_deref())
+            });
+            let users = answered.await?.results.into_iter().map(|result| {
+                let codes = result.credential_infos.iter().map(|info| info.mechanism);
+                let mechanisms =
+                    codes.filter_map(ScramMechanism::by_code).map(ScramMechanism::name);
+                UserListing { name: result.user, mechanisms: mechanisms.collect() }
+            });
+            Ok(users.collect())
+        })
+        .await
     }
 
     /// Sets a user's password for both SCRAM mechanisms, and creates the user if necessary. The password itself does

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use ottla_env::Env;
 use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::private_fields::WaitCounts;
+use ottla_trees::IndirectSort;
 
 use super::Admin;
 use super::round::FailedBrokers;
@@ -163,7 +164,7 @@ fn of_side(grown: &BTreeMap<i32, WaitReport>, side: WaitSide) -> RequestWaits {
         cure: cure(side, cause, node),
     });
     let mut waits: Vec<_> = waits.collect();
-    waits.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
+    waits.indirect_sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
     RequestWaits { requests, waits }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 
 use super::{Client, ClientInner, Lane, Target};
 use crate::cluster::{Broker, Cluster};
@@ -95,7 +95,7 @@ impl<E: Env> Client<E> {
     /// Returns a connection to one of the bootstrap addresses. The future's type is erased, because opening a connection to a broker
     /// may call this.
     pub(super) fn bootstrap_connection(&self) -> BoxFuture<'_, Result<Arc<Connection<E>>>> {
-        Box::pin(async { self.any_connection(&Cluster::default(), Lane::default()).await })
+        compile_once(async { self.any_connection(&Cluster::default(), Lane::default()).await })
     }
 
     async fn to_broker(&self, broker: &Broker, lane: Lane) -> Result<Arc<Connection<E>>> {
@@ -130,8 +130,8 @@ impl<E: Env> Client<E> {
         }
         let opened = match (&self.inner.dialer, broker) {
             (Some(dial), _) => dial(broker.map(|id| (id, address.to_owned()))).await?,
-            (None, Some(id)) => Box::pin(self.open_advertised(id, address)).await?,
-            (None, None) => Box::pin(self.open_bootstrap(address)).await?,
+            (None, Some(id)) => compile_once(self.open_advertised(id, address)).await?,
+            (None, None) => compile_once(self.open_bootstrap(address)).await?,
         };
         Ok(held.insert(Arc::new(opened)).clone())
     }

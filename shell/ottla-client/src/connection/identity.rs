@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest};
 use ottla_protocol::{ErrorCode, Str};
 
@@ -19,7 +19,7 @@ impl<E: Env> Connection<E> {
     #[doc(hidden)]
     pub async fn verify_broker(self, cluster_id: &str, id: i32) -> Result<Self> {
         let is_name = self.address.parse::<SocketAddr>().is_err();
-        if is_name && Box::pin(self.is_other_node(cluster_id, id)).await? {
+        if is_name && compile_once(self.is_other_node(cluster_id, id)).await? {
             let reason = format!(
                 "the node there is not broker {id} of this cluster; if that lasts, check the host name and advertised.listeners"
             );

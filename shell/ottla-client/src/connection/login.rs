@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_kerberos::{GSSAPI, InitiatorStep, KerberosLogin, LoginStart, TicketError};
 use ottla_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
@@ -37,7 +37,7 @@ impl ClientSecurity {
     /// Asks the KDC for the ticket of this broker, if a login there would have to.
     pub(crate) async fn obtain_ticket<E: Env>(&self, env: &E, address: &str) -> Result<()> {
         let Some(TokenLogin::Kerberos(login)) = &self.token else { return Ok(()) };
-        let started = Box::pin(login.start(env, host_of(address))).await;
+        let started = compile_once(login.start(env, host_of(address))).await;
         started.map(drop).map_err(|error| ticket_error(address, error))
     }
 }
@@ -86,7 +86,7 @@ impl<E: Env> Connection<E> {
         };
         // Ask for a mechanism with an empty name. No listener has it, so the response lists the mechanisms that are enabled.
         let request = SaslHandshakeRequest { mechanism: Str::default() };
-        let asked = Box::pin(async {
+        let asked = compile_once(async {
             let connection = Self::open_with(env, address, options, security).await?;
             connection.call(&request, Duration::ZERO).await
         });

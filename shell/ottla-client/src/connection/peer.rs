@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_env::Env;
 use ottla_env::lookup::{self, AddressFallback, HostAddresses};
+use ottla_env::{Env, compile_once};
 
 use super::Connection;
 use crate::error::{Error, Result};
@@ -43,7 +43,7 @@ impl<'a> ResolvedPeer<'a> {
         let Some((host, port)) = host_and_port(address) else {
             return Err(Error::Invalid(format!("\"{address}\" is not host:port")));
         };
-        match Box::pin(lookup::addresses(env, host, port, fallback)).await {
+        match compile_once(lookup::addresses(env, host, port, fallback)).await {
             Ok(found) => Ok(ResolvedPeer { address, host, found }),
             Err(error) => {
                 Err(Error::Connect { address: address.to_owned(), reason: error.to_string() })
@@ -78,7 +78,7 @@ impl<'a> ResolvedPeer<'a> {
     }
 
     pub(super) async fn connect<E: Env>(&self, env: &E) -> Result<E::Stream> {
-        Box::pin(self.found.connect(env)).await.map_err(|error| Error::Connect {
+        compile_once(self.found.connect(env)).await.map_err(|error| Error::Connect {
             address: self.address.to_owned(),
             reason: self.with_address_note(error.to_string()),
         })

@@ -1,6 +1,7 @@
 //! Chooses the version of each request on a connection.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ottla_env::Env;
@@ -31,16 +32,26 @@ impl ServedVersions {
     }
 
     pub(super) fn choose_for<R: Request>(&self, address: &str, topics_by_id: bool) -> Result<i16> {
+        self.choose_among((R::KEY, R::NAME), &R::VERSIONS, address, topics_by_id)
+    }
+
+    fn choose_among(
+        &self,
+        (key, name): (ApiKey, &str),
+        known: &RangeInclusive<i16>,
+        address: &str,
+        topics_by_id: bool,
+    ) -> Result<i16> {
         let unsupported = |reason: String| Error::Unsupported {
-            api: R::NAME.to_owned(),
+            api: name.to_owned(),
             address: address.to_owned(),
             reason,
         };
-        let (lowest, highest) = *self.served.get(&R::KEY.code()).ok_or_else(|| {
+        let (lowest, highest) = *self.served.get(&key.code()).ok_or_else(|| {
             unsupported("its list of APIs does not contain this request".to_owned())
         })?;
-        let version = highest.min(ceiling(R::KEY, topics_by_id).unwrap_or(*R::VERSIONS.end()));
-        if version < lowest || version < *R::VERSIONS.start() {
+        let version = highest.min(ceiling(key, topics_by_id).unwrap_or(*known.end()));
+        if version < lowest || version < *known.start() {
             return Err(unsupported(format!("it supports versions {lowest} to {highest}")));
         }
         Ok(version)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_cursor::{CursorEvent, CursorStep, Divergence, LogPosition};
-use ottla_env::Env;
+use ottla_env::{Env, compile_once};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
 
@@ -207,7 +207,7 @@ impl<E: Env> Consumer<E> {
         if cursors.is_empty() {
             return Ok(());
         }
-        match Box::pin(self.client.look_up_for(cursors)).await {
+        match compile_once(self.client.look_up_for(cursors)).await {
             Ok(events) => partitions
                 .iter()
                 .zip(events)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_cursor::LogPosition;
-use ottla_env::{Env, MonoTime};
+use ottla_env::{Env, MonoTime, compile_once};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::coordinated::MemberEvent;
@@ -149,7 +149,7 @@ impl<E: Env> Consumer<E> {
             let Some(GroupMembership::Classic(membership)) = &mut self.membership else {
                 return Ok(());
             };
-            let joined = membership.join(&self.options).await?;
+            let joined = compile_once(membership.join(&self.options)).await?;
             if self.assigned.keys().any(|partition| !joined.assigned.contains(partition)) {
                 self.commit_before_revoking().await;
             }

@@ -17,6 +17,7 @@ use ottla_protocol::acl::{
     AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME, GROUP_PREFIX,
     WILDCARD, check_group_principal,
 };
+use ottla_trees::IndirectSort;
 
 use crate::change::{ActionForm, ChangeDone, ConsoleChange};
 use crate::frame;
@@ -34,7 +35,7 @@ pub(super) async fn list(call: Arc<HttpCall>) -> HttpResult<AclsPage> {
             acl.principal.0, acl.operation, acl.resource_type, acl.name.0, acl.host.0
         ))
     });
-    acls.sort_by(|one, other| {
+    acls.indirect_sort_by(|one, other| {
         (&one.resource_type, &one.name, &one.operation).cmp(&(
             &other.resource_type,
             &other.name,

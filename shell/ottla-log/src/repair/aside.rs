@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_protocol::Uuid;
+use ottla_trees::IndirectSort;
 use parking_lot::Mutex;
 
 pub(crate) use folder::{
@@ -43,7 +44,7 @@ impl AsideLogs {
     pub(crate) fn fill(&self, found: impl Iterator<Item = AsideLog>) {
         let mut logs = self.logs.lock();
         logs.extend(found.map(|log| AsideEntry { log, needed_lsn: 0, epoch: None }));
-        logs.sort_by_key(|one| one.log.since_ms);
+        logs.indirect_sort_by_key(|one| one.log.since_ms);
     }
 
     /// Adds a log that was set aside just now.

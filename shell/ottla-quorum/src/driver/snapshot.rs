@@ -18,6 +18,7 @@ use ottla_raft::lineage::{self, Lineage};
 use ottla_raft::settings::BATCH_BYTES_MAX;
 use ottla_raft::snapshots::{self, SnapshotFit};
 use ottla_raft::{OffsetAndEpoch, RaftAction, RaftEvent, VoterSet, voter_sources};
+use ottla_trees::IndirectSort;
 
 use super::retry::may_succeed_later;
 use super::{RaftDriver, retry};
@@ -210,7 +211,7 @@ fn list<E: Env>(
             found.extend(parse_name(&entry.name));
         }
     }
-    found.sort_unstable_by_key(|at| (at.offset, at.epoch));
+    found.indirect_sort_by_key(|at| (at.offset, at.epoch));
     Ok(found)
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::Error;
+use ottla_env::compile_once;
 use ottla_protocol::Uuid;
 use ottla_protocol::records::{BatchError, Record, batches, records, verify_crc};
 use ottla_schema::registry::{Registry, RegistryError};
@@ -48,19 +49,22 @@ impl SchemaRegistry {
     /// # Errors
     /// If the topic cannot be read for some seconds.
     pub async fn catch_up(&self) -> Result<(), RegistryError> {
-        let begun = self.rounds.load(Ordering::SeqCst);
-        let mut reader = self.reader.lock().await;
-        if reader.last_round.0 <= begun {
-            let round = self.rounds.fetch_add(1, Ordering::SeqCst) + 1;
-            let failure = self.round(&mut reader).await.err();
-            match &failure {
-                Some(error) if reader.last_round.1.is_none() => tracing::warn!("{error}"),
-                _ => {}
+        compile_once(async move {
+            let begun = self.rounds.load(Ordering::SeqCst);
+            let mut reader = self.reader.lock().await;
+            if reader.last_round.0 <= begun {
+                let round = self.rounds.fetch_add(1, Ordering::SeqCst) + 1;
+                let failure = self.round(&mut reader).await.err();
+                match &failure {
+                    Some(error) if reader.last_round.1.is_none() => tracing::warn!("{error}"),
+                    _ => {}
+                }
+                self.trust_for(if failure.is_some() { TRUSTED_AFTER_FAILURE } else { TRUSTED_FOR });
+                reader.last_round = (round, failure);
             }
-            self.trust_for(if failure.is_some() { TRUSTED_AFTER_FAILURE } else { TRUSTED_FOR });
-            reader.last_round = (round, failure);
-        }
-        reader.last_round.1.clone().map_or(Ok(()), Err)
+            reader.last_round.1.clone().map_or(Ok(()), Err)
+        })
+        .await
     }
 
     /// Reads the topic's new records, but gives up if that takes long. It does nothing before the topic has been read for the first

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ottla_env::{Env, Task};
 use ottla_log::{Damage, DataDir, PartitionLog, RepairError, SegmentPatch, WorkPiece};
 use ottla_protocol::Uuid;
+use ottla_trees::IndirectSort;
 
 use crate::host::{HostCluster, ReplicaHandles};
 use crate::partition::replica_context::ReplicaContext;
@@ -216,7 +217,7 @@ impl<E: Env> DirRepairs<E> {
             .copied()
             .filter(|id| *id != self.handles.identity.node_id)
             .collect();
-        others.sort_by_key(|id| !state.isr.contains(id));
+        others.indirect_sort_by_key(|id| !state.isr.contains(id));
         others
     }
 

@@ -7,6 +7,7 @@ use ottla_log::LogGap;
 use ottla_protocol::private_fields::{GapsOfFollower, LeaderGap};
 use ottla_protocol::{Encoder, RawTaggedField};
 use ottla_replica::leader::FollowerGaps;
+use ottla_trees::IndirectSort;
 
 /// Writes the tagged field with the leader's gaps.
 pub fn write(encoder: &mut Encoder, gaps: &[LogGap]) {
@@ -27,7 +28,7 @@ pub(crate) fn read(fields: &[RawTaggedField]) -> Vec<LogGap> {
     };
     let mut gaps: Vec<LogGap> = named.into_iter().map(gap).collect();
     gaps.retain(|gap| 0 <= gap.offsets.start && !gap.offsets.is_empty());
-    gaps.sort_by_key(|gap| gap.offsets.start);
+    gaps.indirect_sort_by_key(|gap| gap.offsets.start);
     gaps
 }
 

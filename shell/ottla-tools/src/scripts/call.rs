@@ -8,6 +8,7 @@ use ottla_client::{Admin, Client, ClientSecurity, Error, Target};
 use ottla_env::os::OsEnv;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use ottla_trees::IndirectSort;
 
 pub(crate) use crate::output::eprint_line as note;
 use crate::output::{IS_TERMINAL, escape_control_multiline};
@@ -107,7 +108,7 @@ impl ScriptCall {
             )
         });
         let mut found = answered.await?;
-        found.brokers.sort_by_key(|node| node.broker_id);
+        found.brokers.indirect_sort_by_key(|node| node.broker_id);
         Ok(found)
     }
 

@@ -5,6 +5,7 @@ use ottla_config::keys::ottla::{METADATA_VERSIONS, metadata_version_level};
 use ottla_protocol::Str;
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_trees::IndirectSort;
 
 use crate::scripts::call::{ScriptCall, say};
 use crate::scripts::error::{ScriptOutcome, fail, usage};
@@ -83,7 +84,7 @@ async fn describe(call: &ScriptCall) -> ScriptOutcome {
     }
     let mut answer = requests::api_versions(&admin, Target::Any).await?;
     let epoch = or(Some(answer.finalized_features_epoch).filter(|epoch| *epoch >= 0), "-");
-    answer.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
+    answer.supported_features.indirect_sort_by(|a, b| a.name.cmp(&b.name));
     for feature in &answer.supported_features {
         let name = feature.name.as_str();
         let finalized = answer.finalized_features.iter().find(|one| one.name == name);

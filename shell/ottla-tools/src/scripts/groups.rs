@@ -1,6 +1,7 @@
 //! `kafka-groups`.
 
 use ottla_client::admin::GroupListing;
+use ottla_trees::IndirectSort;
 
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
 use crate::scripts::error::ScriptOutcome;
@@ -64,7 +65,7 @@ pub(crate) async fn listed(
 ) -> ScriptOutcome<Vec<GroupListing>> {
     let mut groups = admin.list_groups().await?;
     groups.retain(|one| !only_consumers || matches!(&*one.protocol_type, "" | "consumer"));
-    groups.sort_by(|a, b| a.group.cmp(&b.group));
+    groups.indirect_sort_by(|a, b| a.group.cmp(&b.group));
     for one in &mut groups {
         one.kind = KINDS
             .into_iter()

@@ -4,6 +4,7 @@ use std::fmt::{Debug, UpperExp};
 
 use ottla_client::Error;
 use ottla_protocol::ErrorCode;
+use ottla_trees::IndirectSort;
 use time::OffsetDateTime;
 
 /// The error as `getMessage` of Kafka's exception gives it. Scripts search for the texts of the common ones.
@@ -63,7 +64,7 @@ pub(crate) fn printable(byte: u8) -> Vec<u8> {
 /// Orders items as a `HashMap` of these keys does, if it began with `buckets` buckets.
 pub(crate) fn hash_order<T>(items: &mut [T], buckets: usize, key: impl Fn(&T) -> &str) {
     let buckets = (items.len() * 4).div_ceil(3).max(buckets).next_power_of_two();
-    items.sort_by_key(|item| {
+    items.indirect_sort_by_key(|item| {
         let units = key(item).encode_utf16();
         let hash = units.fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
         (hash ^ hash >> 16) as usize % buckets

@@ -8,7 +8,7 @@ use ottla_metadata::controller::Refusal;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as ClearedTopic;
 use ottla_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use crate::api::context::RequestContext;
 use crate::api::share_groups::{check_change, error_of, failures_by_topic};
@@ -57,6 +57,6 @@ async fn delete<E: Env>(
     });
     let mut topics: Vec<ClearedTopic> = topics.collect();
     // As in Kafka, the topics with errors come last.
-    topics.sort_by_key(|topic| topic.error_code != 0);
+    topics.indirect_sort_by_key(|topic| topic.error_code != 0);
     Ok(topics)
 }

@@ -26,7 +26,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::private_fields::{GivenUp, QueueProgress};
 use ottla_protocol::{ErrorCode, Str, Uuid};
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use super::list_offsets::{CONSUMER, LATEST};
 use crate::api::context::RequestContext;
@@ -102,7 +102,7 @@ async fn describe<E: Env>(
     };
     let added = if has_added { add_new_partitions(&image, &mut topics) } else { Vec::new() };
     // As in Kafka, unknown topics come last.
-    topics.sort_by_key(|(name, _)| !image.topics.contains(name));
+    topics.indirect_sort_by_key(|(name, _)| !image.topics.contains(name));
     let known =
         topics.iter().filter_map(|(name, partitions)| Some((image.topics.get(name)?, partitions)));
     let places =

@@ -7,6 +7,7 @@ use ottla_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use ottla_protocol::private_fields::{BalancerFinding, SlowBroker};
+use ottla_trees::IndirectSort;
 
 use super::ControllerDriver;
 
@@ -40,7 +41,7 @@ impl<E: Env> ControllerDriver<E> {
         if wants_findings && response.error_code == 0 {
             response.unknown_tagged_fields.push(BalancerFinding::field(&self.balancer_findings()));
         }
-        response.unknown_tagged_fields.sort_by_key(|field| field.tag);
+        response.unknown_tagged_fields.indirect_sort_by_key(|field| field.tag);
         response
     }
 

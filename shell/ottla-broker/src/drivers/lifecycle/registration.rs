@@ -10,6 +10,7 @@ use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
 use ottla_protocol::private_fields::BrokerCrashed;
 use ottla_protocol::{ErrorCode, RawTaggedField, Str, Uuid};
+use ottla_trees::IndirectSort;
 
 use super::{LifecycleDriver, LifecycleError, NO_EPOCH};
 use crate::log::RunStage;
@@ -152,7 +153,7 @@ impl<E: Env> LifecycleDriver<E> {
             previous.is_some_and(|run| run.stage == RunStage::Running).then(BrokerCrashed::field);
         let mut tagged = ottla_metadata::log_report::fields(&[]);
         tagged.extend(crashed.into_iter().chain(self.later_logs(&image)));
-        tagged.sort_by_key(|field| field.tag);
+        tagged.indirect_sort_by_key(|field| field.tag);
         BrokerRegistrationRequest {
             broker_id: self.node.node_id,
             cluster_id: Str::copy_from(&self.node.cluster_id),

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::select_ok;
-use ottla_env::{Env, MonoTime, lookup};
+use ottla_env::{Env, MonoTime, compile_once, lookup};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::private_fields::{BalancerFinding, SlowBroker};
@@ -186,7 +186,7 @@ async fn wait_for_names<E: Env>(
     }
     let began = env.now();
     hosts.iter().for_each(|(host, _)| lookup::prefetch(env, host));
-    let lookups = hosts.iter().map(|(host, port)| Box::pin(lookup::current(env, host, *port)));
+    let lookups = hosts.iter().map(|(host, port)| compile_once(lookup::current(env, host, *port)));
     let reason = match env.timeout(limit.max(ASK_MAX), select_ok(lookups)).await {
         Ok(Err(error)) if env.now().since(began) >= ASK_MAX => error.to_string(),
         Ok(_) => return Ok(()),

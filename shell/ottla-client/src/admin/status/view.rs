@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::Str;
 use ottla_protocol::findings::NodeFinding;
 use ottla_protocol::private_fields::{BalancerFinding, SlowBroker};
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use super::ask::{ClusterAnswers, NodeAnswers, NodeContact};
 use super::questions::LogDirStatus;
@@ -228,7 +228,7 @@ fn add_quorum(nodes: &mut BTreeMap<i32, NodeStatus>, quorum: &Quorum) {
     let replicas = quorum.observers.iter().map(|observer| (false, observer));
     let mut replicas: Vec<(bool, &QuorumReplica)> =
         replicas.chain(quorum.voters.iter().map(|voter| (true, voter))).collect();
-    replicas.sort_by_key(|(_, replica)| replica.last_caught_up_ms);
+    replicas.indirect_sort_by_key(|(_, replica)| replica.last_caught_up_ms);
     for (is_voter, replica) in replicas {
         let caught_up_ms = Some(replica.last_caught_up_ms).filter(|ms| *ms >= 0);
         let age_ms = now_ms.zip(caught_up_ms).map(|(now, then)| now - then);

@@ -12,7 +12,7 @@ use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
     ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
 };
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use super::{GroupOverview, GroupSurvey};
 use crate::admin::{Admin, FailedBrokers, PartitionLag};
@@ -108,7 +108,7 @@ impl ReadPartitions {
             }
         }
         for partition in read.0.values_mut().flat_map(BTreeMap::values_mut) {
-            partition.times.sort_unstable_by_key(|(offset, _)| *offset);
+            partition.times.indirect_sort_by_key(|(offset, _)| *offset);
             partition.times.dedup();
         }
         read
@@ -155,7 +155,7 @@ impl ReadPartitions {
             }
         }
         group.partitions.append(&mut missing);
-        group.partitions.sort_by(|one, other| one.partition.cmp(&other.partition));
+        group.partitions.indirect_sort_by(|one, other| one.partition.cmp(&other.partition));
     }
 
     /// Builds one ListOffsets request per leader.

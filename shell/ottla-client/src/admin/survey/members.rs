@@ -6,6 +6,7 @@ use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest,
     StreamsGroupDescribeRequest, share_group_describe_response, streams_group_describe_response,
 };
+use ottla_trees::IndirectSort;
 
 use super::{GroupOverview, GroupSurvey};
 use crate::admin::groups::{consumer_description, description};
@@ -80,7 +81,7 @@ impl GroupOverview {
             self.partitions.extend(rows.map(|one| PartitionLag::new(one.clone(), None, Some(at))));
         }
         // The sort is stable, so the row with the offset comes first.
-        self.partitions.sort_by(|one, other| one.partition.cmp(&other.partition));
+        self.partitions.indirect_sort_by(|one, other| one.partition.cmp(&other.partition));
         self.partitions.dedup_by(|later, first| {
             let is_same = later.partition == first.partition;
             if is_same {

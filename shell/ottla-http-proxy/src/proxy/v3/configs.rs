@@ -11,6 +11,7 @@ use ottla_http::fields::{BodyObject, Posted, PostedList, Unquoted, given};
 use ottla_http_records::topics;
 use ottla_protocol::Str;
 use ottla_protocol::acl::{AclOperation, AclResourceType};
+use ottla_trees::IndirectSort;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -237,7 +238,7 @@ async fn of_path(cluster: &ClusterCall) -> HttpResult<Resource> {
 
 async fn entries_of(cluster: &ClusterCall, owner: &Resource) -> HttpResult<Vec<ConfigEntry>> {
     let mut entries = cluster.admin.describe_configs(owner).await?;
-    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    entries.indirect_sort_by(|one, other| one.name.cmp(&other.name));
     Ok(entries)
 }
 

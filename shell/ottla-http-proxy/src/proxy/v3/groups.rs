@@ -11,7 +11,7 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::topics;
 use ottla_protocol::Str;
 use ottla_protocol::messages::ConsumerGroupDescribeRequest;
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 use serde_json::{Value, json};
 
 use super::links::ClusterCall;
@@ -272,7 +272,7 @@ async fn all_lags<'a>(
         Some(CommittedLag { at, owner, committed: committed.offset, end })
     });
     let mut lags: Vec<_> = lags.collect();
-    lags.sort_by_key(|one| std::cmp::Reverse(one.lag()));
+    lags.indirect_sort_by_key(|one| std::cmp::Reverse(one.lag()));
     Ok(lags)
 }
 

@@ -6,6 +6,7 @@ use std::ops::Range;
 use ottla_env::{Disk, Env};
 use ottla_protocol::records::batches;
 use ottla_repair::outcomes::{LostMarker, Outcome};
+use ottla_trees::IndirectSort;
 
 use super::RecoveringLog;
 use crate::error::DiskError;
@@ -21,7 +22,7 @@ impl<E: Env> RecoveringLog<E> {
         timestamp: i64,
     ) -> Vec<u8> {
         self.report_unknown(gap, &endings);
-        endings.sort_by_key(|ending| ending.outcome);
+        endings.indirect_sort_by_key(|ending| ending.outcome);
         endings.truncate(usize::try_from(gap.end - gap.start).unwrap_or(0));
         let markers = (gap.end - endings.len() as i64..).zip(endings);
         markers.flat_map(|(offset, ending)| self.filler_marker(offset, ending, timestamp)).collect()

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use ottla_env::Env;
 use ottla_repair::outcomes::{ChangedFolder, GapPart, KnownOutcomes};
+use ottla_trees::IndirectSort;
 
 use super::{FlushError, RecoveringLog};
 use crate::repair::survey::DiskReader;
@@ -60,7 +61,7 @@ impl<E: Env> RecoveringLog<E> {
                 list.push(self.write_gap_filler(&before, &offsets, endings)?);
             }
         }
-        list.sort_by_key(|segment| segment.base_offset);
+        list.indirect_sort_by_key(|segment| segment.base_offset);
         let (producers, mut aborted) =
             folder.rebuild_producers(if must_read { &list } else { &[] })?;
         {

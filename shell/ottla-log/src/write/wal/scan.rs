@@ -11,6 +11,7 @@ use ottla_env::{Disk, File, FileKind, OpenOptions};
 use ottla_format::wal::found::{FoundGroup, WalFile};
 use ottla_plant::{Plant, planted};
 use ottla_repair::survey::WalBytes;
+use ottla_trees::IndirectSort;
 
 use super::files::parse_file_name;
 use crate::error::DiskError;
@@ -33,7 +34,7 @@ pub(crate) fn files<D: Disk>(disk: &D, folder: &Path) -> Result<Vec<WalFile>, Di
             Some(WalFile { start_lsn, path: folder.join(entry.name) })
         })
         .collect();
-    files.sort_by_key(|file| file.start_lsn);
+    files.indirect_sort_by_key(|file| file.start_lsn);
     Ok(files)
 }
 

@@ -8,6 +8,7 @@ use clap::Args;
 use ottla_client::admin::LossOutcome;
 use ottla_client::{Admin, TopicPartition};
 use ottla_env::os::OsEnv;
+use ottla_trees::IndirectSort;
 
 use super::elect::partitions_of;
 use super::{ClusterFlags, CommandResult};
@@ -53,7 +54,7 @@ pub(super) async fn accept(admin: &Admin<OsEnv>, flags: &AcceptLoss) -> CommandR
                 continue;
             }
             replicas.retain(is_up);
-            replicas.sort_by_key(|id| *id != known.leader);
+            replicas.indirect_sort_by_key(|id| *id != known.leader);
             for broker in replicas {
                 match accept_on(admin, broker, partition).await {
                     Some(accepted) => count += accepted,

@@ -18,7 +18,7 @@ use ottla_env::Env;
 use ottla_env::os::OsEnv;
 use ottla_protocol::messages::{DescribeLogDirsRequest, ListPartitionReassignmentsRequest};
 use ottla_protocol::private_fields::SlowBroker;
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 use serde_json::{Value, json};
 
 use super::{CommandResult, Failure, table};
@@ -249,7 +249,7 @@ fn view_of(topics: &Cluster, moving: &BTreeMap<TopicPartition, Reassignment>) ->
             }
         });
         let mut partitions: Vec<PartitionView> = partitions.collect();
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.indirect_sort_by_key(|partition| partition.index);
         (topic.name.clone(), partitions)
     });
     BalanceView { topics: topics.collect_map(), ..BalanceView::default() }

@@ -16,6 +16,7 @@ use ottla_client::{
 use ottla_env::os::{OsEnv, shutdown_signal};
 use ottla_protocol::records::Compression;
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::IndirectSort;
 
 use super::super::position::{self, Position};
 use super::super::{ClusterFlags, CommandResult, Failure, consume};
@@ -260,7 +261,7 @@ impl Redriver<'_> {
                 }
             }
         }
-        left.sort_by_key(|dead_letter| Reverse(dead_letter.offset));
+        left.indirect_sort_by_key(|dead_letter| Reverse(dead_letter.offset));
         for dead_letter in left {
             dead_letters.seek(&place(dead_letter), dead_letter.offset)?;
             dead_letters.pause(&place(dead_letter))?;

@@ -11,6 +11,7 @@ use ottla_config::http_addresses;
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, lookup};
 use ottla_protocol::{ErrorCode, Str};
+use ottla_trees::IndirectSort;
 use serde_json::Value;
 
 use super::access::{NODE_PORT, RegistryFinder, bootstrap_host};
@@ -107,7 +108,7 @@ impl RegistryFinder {
             cluster.brokers.len() == 1 || bootstrap.split(',').next() == Some(&broker.address())
         };
         let mut brokers: Vec<_> = cluster.brokers.values().collect();
-        brokers.sort_by_key(|broker| !is_named(broker));
+        brokers.indirect_sort_by_key(|broker| !is_named(broker));
         let mut tried = Vec::new();
         let mut failure = None;
         for broker in brokers.into_iter().take(BROKERS_MAX) {

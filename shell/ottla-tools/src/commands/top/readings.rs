@@ -8,6 +8,7 @@ use ottla_client::admin::{ClusterStatus, ClusterTraffic, GroupSurvey, GroupTrend
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
+use ottla_trees::IndirectSort;
 
 use super::board::{Dashboard, DashboardRow, DashboardTable, TextTone, byte_rate, count, span};
 
@@ -199,7 +200,7 @@ fn or_dash(text: Option<impl ToString>) -> String {
 }
 
 fn busiest_first(mut rows: Vec<(f64, Vec<String>)>) -> Vec<DashboardRow> {
-    rows.sort_by(|one, other| other.0.total_cmp(&one.0));
+    rows.indirect_sort_by(|one, other| other.0.total_cmp(&one.0));
     let tone = |bytes| if bytes > 0.0 { TextTone::Plain } else { TextTone::Idle };
     rows.into_iter().map(|(bytes, cells)| DashboardRow { cells, tone: tone(bytes) }).collect()
 }

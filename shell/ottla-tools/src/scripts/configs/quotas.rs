@@ -9,6 +9,7 @@ use ottla_protocol::messages::describe_client_quotas_request::ComponentData;
 use ottla_protocol::messages::{
     AlterClientQuotasRequest, DescribeClientQuotasRequest, describe_client_quotas_response,
 };
+use ottla_trees::IndirectSort;
 
 use super::{ChosenEntity, EntityChoice, KeyChanges};
 use crate::scripts::call::{OsAdmin, ScriptCall};
@@ -24,7 +25,7 @@ pub(super) async fn describe(
 ) -> ScriptOutcome {
     let mut lines = BTreeSet::new();
     for mut entry in current(admin, entities).await? {
-        entry.entity.sort_by_key(|part| part.entity_type != "user");
+        entry.entity.indirect_sort_by_key(|part| part.entity_type != "user");
         let parts = entry.entity.iter().map(|part| {
             let kind =
                 if part.entity_type == "user" { "user-principal" } else { &part.entity_type };

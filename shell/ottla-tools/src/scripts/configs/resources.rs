@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ottla_client::Target;
 use ottla_protocol::Str;
 use ottla_protocol::messages::ListConfigResourcesRequest;
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, IndirectSort};
 
 use super::{EntityChoice, KeyChanges};
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
@@ -90,7 +90,7 @@ impl ConfiguredKind {
             let mut settings =
                 requests::settings(&self.owner(call, admin, &name).await?, self.code, &name)
                     .await?;
-            settings.sort_by(|a, b| a.name.cmp(&b.name));
+            settings.indirect_sort_by(|a, b| a.name.cmp(&b.name));
             for one in settings.iter().filter(|one| shows_all || one.config_source == source) {
                 let pair = |key: &str, value: &Option<Str>| {
                     escape_control(&format!("{key}={}", value.as_deref().unwrap_or("null")))

@@ -10,6 +10,7 @@ use ottla_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
 use ottla_sasl::scram::{ITERATIONS, ScramKeys, ScramMechanism};
+use ottla_trees::IndirectSort;
 
 use super::KeyChanges;
 use crate::scripts::call::{OsAdmin, ScriptCall, say};
@@ -29,7 +30,7 @@ pub(super) async fn describe(
     for mut found in
         answered.await?.results.into_iter().filter(|one| user.is_none_or(|user| one.user == user))
     {
-        found.credential_infos.sort_by_key(|one| one.mechanism);
+        found.credential_infos.indirect_sort_by_key(|one| one.mechanism);
         let credentials = found.credential_infos.iter().map(|one| {
             format!(
                 "{}=iterations={}",
