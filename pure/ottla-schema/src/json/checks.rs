@@ -202,22 +202,25 @@ fn bits_of(value: &Value) -> u8 {
     }
 }
 
-/// A text that is the same for equal values, such as `[1]` and `[1.0]`.
+/// JSON text that is the same for equal values, such as `[1]` and `[1.0]`.
 fn fingerprint(value: &Value) -> String {
     fn put(value: &Value, text: &mut String) -> std::fmt::Result {
         match value {
             Value::Array(items) => {
                 text.push('[');
-                items.iter().try_for_each(|item| put(item, text).map(|()| text.push(',')))?;
+                for (index, item) in items.iter().enumerate() {
+                    text.push_str(if index > 0 { "," } else { "" });
+                    put(item, text)?;
+                }
                 text.write_char(']')
             }
             Value::Object(members) => {
                 let mut members: Vec<_> = members.iter().collect();
-                members.indirect_sort_by_key(|(name, _)| *name);
+                members.sort_by_key(|(name, _)| *name);
                 text.push('{');
-                for (name, member) in members {
-                    write!(text, "{}:", Quoted(name))?;
-                    put(member, text).map(|()| text.push(','))?;
+                for (index, (name, member)) in members.into_iter().enumerate() {
+                    write!(text, "{}{}:", if index > 0 { "," } else { "" }, Quoted(name))?;
+                    put(member, text)?;
                 }
                 text.write_char('}')
             }

@@ -46,6 +46,14 @@ fn a_ref_finds_a_reference_by_its_name() {
 }
 
 #[test]
+fn an_error_shows_the_allowed_values_as_json() {
+    let schema = schema(&json!({"enum": [[{"b": 2.0, "a": [1, 2]}]]}));
+    assert_eq!(schema.validate(&[], br#"[{"a":[1,2],"b":2}]"#), Ok(()));
+    let error = schema.validate(&[], br#"[{"a":[12],"b":2}]"#).unwrap_err().to_string();
+    assert!(error.ends_with(r#"the value is not one of [{"a":[1,2],"b":2}]"#), "{error}");
+}
+
+#[test]
 fn each_draft_keeps_its_meaning() {
     let four = "http://json-schema.org/draft-04/schema#";
     let latest = "https://json-schema.org/draft/2020-12/schema";
