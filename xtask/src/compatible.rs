@@ -24,7 +24,7 @@ const PROGRAMS: [(&str, &str); 3] = [
     ("shell/ottla-testing/tests", "--test"),
 ];
 /// A version that works with the current toolchain.
-const CHECKER: &str = "cargo-semver-checks@0.51.0";
+const CHECKER: &str = "cargo-semver-checks@0.52.0";
 
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let mut args = args.to_vec();
