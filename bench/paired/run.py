@@ -1,4 +1,5 @@
-"""Compares a node's processor time for produce and fetch with that of a release. `cargo xtask paired` starts it.
+"""Compares a node's processor time for produce and fetch, or the time of its commands, with that of a release.
+`cargo xtask paired` starts it.
 
 Two runs of one binary can differ by a factor of two, by what their page cache has and by the machine's neighbours. So each pair gets
 two new nodes with their data in memory, which take turns in short slices of each load, and each ratio has its confidence interval.
@@ -9,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import functools
 import math
 import random
 import re
@@ -23,13 +25,18 @@ from pathlib import Path
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "harness/python"))
 sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "routine"))
 
+from commands import Measure, command_pairs
 from confluent_kafka import Producer
 from sides import binary, release
 
 from harness import LIMIT_SECONDS, Node
 
+# The records of each topic that is replayed, which are written in this many slices.
 RECORDS = 100_000
-PRODUCE_SLICES = 2
+REPLAYED_SLICES = 2
+# A new node's write-ahead log grows during its first 300 MB. That costs as much as their records, but only once.
+WARM_UP_SLICES = 6
+PRODUCE_SLICES = 6
 RECORD_BYTES = 1000
 PARTITIONS = 6
 REPLAYS = 3
@@ -38,6 +45,12 @@ AWAITED_SLICES = 20
 RATIO_MAX = 1.05
 # From this many pairs on, two standard errors are about the 95 % interval.
 PAIRS_MIN = 20
+# The lines of `--commands` are short, so that the work for each record counts.
+SHORT_LINES = 400_000
+SHORT_LINE_BYTES = 100
+# A node is idle once it takes less than this share of a processor for this time, in which it would write two pieces of zeroes.
+IDLE_SHARE = 0.005
+IDLE_SECONDS = 0.12
 
 
 def main() -> None:
@@ -47,8 +60,11 @@ def main() -> None:
     parser.add_argument("--pairs", type=int, default=2 * PAIRS_MIN)
     parser.add_argument("--data", metavar="FOLDER", help="keep the data on this folder's disk, and compare the elapsed time instead")
     parser.add_argument("--flush", choices=["wal", "none"], default="wal", help="the value of ottla.flush")
-    parser.add_argument("--only-produce", action="store_true", help="run only the two loads that vary most, and so need the most pairs")
+    parser.add_argument("--only-produce", action="store_true", help="run only the loads that vary most, and so need the most pairs")
+    parser.add_argument("--commands", action="store_true", help="measure the commands produce, consume, mirror and backup instead of a node")
     flags = parser.parse_args()
+    if flags.commands and (flags.data or flags.only_produce or flags.flush != "wal"):
+        parser.error("--commands takes no --data, --flush or --only-produce")
     if re.fullmatch(r"\d+\.\d+\.\d+", flags.release.name):
         parser.error("a version is built without optimization, so any build would pass; give --release the path of an optimized binary")
     if flags.pairs < PAIRS_MIN:
@@ -56,13 +72,17 @@ def main() -> None:
     own: list[dict[str, float]] = []
     released: list[dict[str, float]] = []
     sides = [(flags.binary, own), (flags.release.binary, released)]
-    with tempfile.NamedTemporaryFile("w") as lines:
+    with tempfile.NamedTemporaryFile("w") as lines, contextlib.ExitStack() as stack:
         values = random.Random(1)
-        lines.writelines(values.randbytes(RECORD_BYTES // 2).hex() + "\n" for _ in range(RECORDS // PRODUCE_SLICES))
+        count, size = (SHORT_LINES, SHORT_LINE_BYTES) if flags.commands else (RECORDS // REPLAYED_SLICES, RECORD_BYTES)
+        lines.writelines(values.randbytes(size // 2).hex() + "\n" for _ in range(count))
         lines.flush()
+        measure: Measure = functools.partial(measure_nodes, lines=lines.name, flags=flags)
+        if flags.commands:
+            measure = stack.enter_context(command_pairs(flags.binary, lines.name))
         for _ in range(flags.pairs):
             sides.reverse()
-            for (_, runs), seconds in zip(sides, measure([program for program, _ in sides], lines.name, flags), strict=True):
+            for (_, runs), seconds in zip(sides, measure([program for program, _ in sides]), strict=True):
                 runs.append(seconds)
     report(own, released)
 
@@ -82,7 +102,7 @@ def report(own: list[dict[str, float]], released: list[dict[str, float]]) -> Non
         sys.exit(f"FAILED: the ratio may be above {RATIO_MAX} for: {'; '.join(unproven)}. More --pairs narrow the intervals.")
 
 
-def measure(programs: list[str], lines: str, flags: argparse.Namespace) -> list[dict[str, float]]:
+def measure_nodes(programs: list[str], lines: str, flags: argparse.Namespace) -> list[dict[str, float]]:
     """The seconds of a new node of each program, by load."""
     seconds: list[dict[str, float]] = [{} for _ in programs]
     with contextlib.ExitStack() as stack:
@@ -93,25 +113,27 @@ def measure(programs: list[str], lines: str, flags: argparse.Namespace) -> list[
         ]
 
         def timed(load: str, slices: int, work: Callable[[Node], None]) -> None:
-            began = [processor_seconds(node) for node in nodes]
+            began = processor_seconds_once_idle(nodes)
             elapsed = dict.fromkeys(nodes, 0.0)
             for number in range(slices):
                 for node in nodes[:: -1 if number % 2 else 1]:
                     slice_began = time.monotonic()
                     work(node)
                     elapsed[node] += time.monotonic() - slice_began
-            for node, before, own in zip(nodes, began, seconds, strict=True):
-                own[load] = elapsed[node] if flags.data else processor_seconds(node) - before
+            for node, before, after, own in zip(nodes, began, processor_seconds_once_idle(nodes), seconds, strict=True):
+                own[load] = elapsed[node] if flags.data else after - before
 
         for node in nodes:
             node.start()
-        # The first records also pay for the node's buffers and the files of its write-ahead log.
-        for node in nodes * PRODUCE_SLICES:
-            kcat(node, f"-P -t warm-up -X batch.size=16384 -l {lines}")
-        timed("produce, batches of 16 kB", PRODUCE_SLICES, lambda node: kcat(node, f"-P -t small -X batch.size=16384 -l {lines}"))
-        timed("produce, batches of 1 MB", PRODUCE_SLICES, lambda node: kcat(node, f"-P -t large -l {lines}"))
+        small_batches = f"-X batch.size=16384 -l {lines}"
+        timed("produce, the first batches of 16 kB", WARM_UP_SLICES, lambda node: kcat(node, f"-P -t produced {small_batches}"))
+        timed("produce, batches of 16 kB", PRODUCE_SLICES, lambda node: kcat(node, f"-P -t produced {small_batches}"))
+        timed("produce, batches of 1 MB", PRODUCE_SLICES, lambda node: kcat(node, f"-P -t produced -l {lines}"))
         if flags.only_produce:
             return seconds
+        for node in nodes * REPLAYED_SLICES:
+            kcat(node, f"-P -t small {small_batches}")
+            kcat(node, f"-P -t large -l {lines}")
         # After a restart both sides have the same records in memory: none.
         for node in nodes:
             node.stop()
@@ -123,6 +145,22 @@ def measure(programs: list[str], lines: str, flags: argparse.Namespace) -> list[
             send_awaited(producer, AWAITED_SENDS // 2)
         timed("awaited sends", AWAITED_SLICES, lambda node: send_awaited(producers[node], AWAITED_SENDS // AWAITED_SLICES))
     return seconds
+
+
+def processor_seconds_once_idle(nodes: list[Node]) -> list[float]:
+    """Waits for the work that a load has left behind, which would otherwise count for the next load.
+
+    A node fills the next file of its write-ahead log with zeroes at a limited rate, and so goes on after a short load has ended.
+    """
+    deadline = time.monotonic() + LIMIT_SECONDS
+    before = [processor_seconds(node) for node in nodes]
+    while time.monotonic() < deadline:
+        time.sleep(IDLE_SECONDS)
+        after = [processor_seconds(node) for node in nodes]
+        if all(now - then < IDLE_SHARE * IDLE_SECONDS for now, then in zip(after, before, strict=True)):
+            return after
+        before = after
+    raise RuntimeError(f"a node is still busy {LIMIT_SECONDS} s after its load")
 
 
 def processor_seconds(node: Node) -> float:
