@@ -1,4 +1,4 @@
-//! Collects into B-trees and sorts slices, without compiling a sort for each place.
+//! Collects into B-trees by insertion and sorts slices, without compiling a sort for each place.
 //!
 //! `collect` and `from_iter` first sort the items, and the compiler generates that sort again for each place that calls them: several
 //! kilobytes of code each time (ADR 31). But they take less time for each item. So they remain where a frequent request collects an item for each partition.

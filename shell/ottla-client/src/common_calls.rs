@@ -1,8 +1,8 @@
 //! Compiles the calls that several parts of the binary make, for the operating system. The broker, the commands, the console and
 //! the REST proxy do not all depend on each other, so each would otherwise compile its own copy (ADR 31).
 //!
-//! Only the futures that a call passes to [`ottla_env::compile_once`] are shared. The code that each record passes is left to the
-//! callers, because some of them are optimized for speed.
+//! The futures that a call passes to [`ottla_env::compile_once`] get this crate's level of optimization. That includes the tasks
+//! that read and write a connection's frames. Crates that are optimized for speed compile their own producer and fetches.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
