@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import resource
+import json
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+
+from harness.timing import resources_of
 
 from harness import LIMIT_SECONDS, Node
 
@@ -44,7 +45,8 @@ def command_pairs(node_binary: str, lines: str) -> Iterator[Measure]:
 def copy_records(program: str, topic: str, lines: str, source: Node, target: Node) -> dict[str, float]:
     """The elapsed seconds and the processor seconds of each command. The topic is the only one, and is deleted at the end."""
     seconds = {}
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as backup:
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
+        backup = Path(folder, "restore-points")
         for words in [
             f"produce {topic} -b {source.address}",
             f"consume {topic} --from start --exit -b {source.address}",
@@ -52,26 +54,36 @@ def copy_records(program: str, topic: str, lines: str, source: Node, target: Nod
             f"backup create {backup} -b {source.address}",
         ]:
             name = words.split()[0]
-            seconds[f"{name}, elapsed"], seconds[f"{name}, processor"] = run(program, words, lines)
+            seconds[f"{name}, elapsed"], seconds[f"{name}, processor"] = run(program, words, lines, Path(folder, name))
+        sent = Path(lines).read_text()
+        expected = sent.count("\n")
+        mirrored = output_of(program, f"consume {topic} --from start --exit -b {target.address}")
+        for name, text in [("consumed", Path(folder, "consume").read_text()), ("mirrored", mirrored)]:
+            if (count := text.count("\n")) != expected:
+                raise RuntimeError(f"{program} has {name} {count} of the {expected} records that it was to produce")
+        # A backup does not count its records. Random hexadecimal digits cannot be compressed to less than half.
+        [restore_point] = json.loads(output_of(program, f"backup list {backup} -o json"))
+        if restore_point["missed_offsets"] or restore_point["bytes"] < len(sent) / 2:
+            raise RuntimeError(f"the backup of {program} lacks records: {restore_point}")
     for node in [source, target]:
-        run(program, f"topic delete {topic} -b {node.address}", lines)
+        output_of(program, f"topic delete {topic} -b {node.address}")
     return seconds
 
 
-def run(program: str, words: str, lines: str) -> tuple[float, float]:
-    used = processor_seconds_of_children()
-    began = time.monotonic()
-    with open(lines) as stdin:
-        # With a timeout of its own, `subprocess` would poll for the end, and round the time up by as much as 50 ms.
-        command = ["timeout", str(LIMIT_SECONDS), program, *words.split()]
-        done = subprocess.run(command, stdin=stdin, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, check=False)
-    elapsed = time.monotonic() - began
+def run(program: str, words: str, lines: str, output: Path) -> tuple[float, float]:
+    # With a timeout of its own, `subprocess` would poll for the end, and round the time up by as much as 50 ms.
+    command = ["timeout", str(LIMIT_SECONDS), program, *words.split()]
+    errors = output.with_suffix(".errors")
+    with open(lines, "rb") as stdin, open(output, "wb") as stdout, open(errors, "wb") as stderr:
+        try:
+            elapsed, usage = resources_of(command, stdin, stdout, stderr)
+        except AssertionError as failure:
+            raise RuntimeError(f"{program} {words} has failed:\n{errors.read_text()}") from failure
+    return elapsed, usage.ru_utime + usage.ru_stime
+
+
+def output_of(program: str, words: str) -> str:
+    done = subprocess.run([program, *words.split()], capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
     if done.returncode != 0:
-        raise RuntimeError(f"{program} {words} ended with {done.returncode}:\n{done.stderr}")
-    return elapsed, processor_seconds_of_children() - used
-
-
-def processor_seconds_of_children() -> float:
-    """Only processes that have ended count, so the running nodes do not."""
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
+        raise RuntimeError(f"{program} {words} has failed:\n{done.stderr}")
+    return done.stdout

@@ -34,8 +34,8 @@ from harness import LIMIT_SECONDS, Node
 # The records of each topic that is replayed, which are written in this many slices.
 RECORDS = 100_000
 REPLAYED_SLICES = 2
-# A new node's write-ahead log grows during its first 300 MB. That costs as much as their records, but only once.
-WARM_UP_SLICES = 6
+# A new node's write-ahead log grows during its first 600 MB. The zeroes of its files cost time, but only once.
+WARM_UP_SLICES = 12
 PRODUCE_SLICES = 6
 RECORD_BYTES = 1000
 PARTITIONS = 6

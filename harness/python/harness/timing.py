@@ -1,4 +1,4 @@
-"""Measurements that the benchmarks of backups and of tiered storage share. Commands go to $OTTLA_BOOTSTRAP."""
+"""Measurements that several benchmarks share. Commands go to $OTTLA_BOOTSTRAP."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ import json
 import os
 import pathlib
 import re
+import resource
 import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from typing import IO
 
 from .commands import ottla
 from .node import Node
@@ -23,10 +25,18 @@ BUDGET: dict[str, object] = {"ottla.memory.budget": BUDGET_MB * 1_000_000}
 
 def timed(line: list[str]) -> tuple[float, float]:
     """The seconds and the MB of memory that a command takes."""
-    began, child = time.monotonic(), subprocess.Popen(line, stdout=subprocess.DEVNULL)
+    seconds, usage = resources_of(line)
+    return seconds, usage.ru_maxrss * 1024 / 1e6
+
+
+def resources_of(
+    line: list[str], stdin: IO[bytes] | None = None, stdout: IO[bytes] | int = subprocess.DEVNULL, stderr: IO[bytes] | None = None
+) -> tuple[float, resource.struct_rusage]:
+    """The elapsed seconds of a command that must succeed, and what it has used."""
+    began, child = time.monotonic(), subprocess.Popen(line, stdin=stdin, stdout=stdout, stderr=stderr)
     _, status, usage = os.wait4(child.pid, 0)
     assert status == 0, line
-    return time.monotonic() - began, usage.ru_maxrss * 1024 / 1e6
+    return time.monotonic() - began, usage
 
 
 @contextlib.contextmanager
