@@ -5,6 +5,5 @@
 pub mod index;
 pub(crate) mod open_file;
 pub(crate) mod handles;
-pub(crate) mod read_ahead;
 pub(crate) mod salvage;
 pub(crate) mod scheduled;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_env::{Disk, Env};
+use ottla_env::{Advice, Disk, Env};
 use ottla_plant::{Plant, planted};
 use smallvec::SmallVec;
 
@@ -18,7 +18,6 @@ use crate::fault::ReadError;
 use crate::options::{ReadOptions, Slices};
 use crate::read::index::{FileView, OffsetEntry, OffsetIndex, ReadAt};
 use crate::read::open_file::{FileRange, OpenFile, OpenOf, OrderedBatches};
-use crate::read::read_ahead::{evict_passed_bytes, note_read_ahead};
 use crate::segment::names::{FileStage, SegmentFileKind, name, staged};
 use crate::segment::{
     BatchRun, BatchRunLimits, BatchWalk, CheckedWalk, HeaderWalk, IndexFiles, Segment,
@@ -361,6 +360,43 @@ pub(super) const INDEX_BYTES_MAX: u64 = 64 << 20;
 
 /// Larger reads are checked through a buffer of this size, which stays in the processor's cache, and sent from the file.
 const CHECK_BUFFER_BYTES: usize = 128 << 10;
+
+/// Call this before reading `len` bytes at `position`. If the read may go to the disk, the kernel also reads ahead. So the bytes
+/// after the read must have their CRC verified again, even if it was verified before they left the page cache.
+pub(super) fn note_read_ahead<F: ottla_env::File>(
+    file: &OpenFile<F>,
+    position: u64,
+    len: usize,
+    size: u64,
+) {
+    let ahead = position.saturating_add(len as u64).saturating_add(AHEAD_BYTES).min(size);
+    if position < ahead && !file.is_cached(position, ahead - position) {
+        file.note_ahead(ahead);
+        file.forget_checked(position..ahead);
+    }
+}
+
+/// Evicts bytes from the page cache once a reader of old records has passed them. They would push new records out, and the kernel's
+/// read-ahead can reuse the pages. Bytes that were cached anyway are left alone. So are bytes that are not sent yet: the range that
+/// was just `read`, and the ranges of slower readers.
+///
+/// Read-ahead is left to the kernel. An explicit request for it uses single pages, which costs three times as much.
+fn evict_passed_bytes<F: ottla_env::File>(file: &OpenFile<F>, read: &Range<u64>) {
+    let [to, next] = [read.start, read.end].map(|position| position - position % DROPPED_BYTES);
+    // Go back twice the size of this read, because the reader's previous read may have been larger.
+    let from = to.saturating_sub(2 * (next - to));
+    if from < to && read.start < file.note_ahead(0) && !file.is_queued(&(from..to)) {
+        file.forget_checked(from..to);
+        file.advise(from, to - from, Advice::DontNeed);
+    }
+}
+
+/// A reader counts as reading old records if some of this many bytes after its read are not in the page cache. The kernel's usual
+/// read-ahead is smaller.
+const AHEAD_BYTES: u64 = 8 << 20;
+/// Bytes are evicted in units of this size, the largest folio of the page cache. The kernel keeps a folio that a request covers
+/// only in part.
+const DROPPED_BYTES: u64 = 2 << 20;
 
 /// Verifies the checksums and the rising offsets of the batches from an index entry up to the first batch after position `end`. It
 /// caches the result, because every read of a compacted log finds skipped offsets. A read must not wait for a whole segment, so

@@ -10,12 +10,11 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{BatchError, BatchHeader, batches, records};
 
 use super::PartitionLog;
-use super::cold::{SegmentView, io_error, view_in};
+use super::cold::{SegmentView, io_error, note_read_ahead, view_in};
 use super::damaged::{SalvagedOf, unreadable};
 use crate::fault::ReadError;
 use crate::options::{ReadOptions, TimestampedOffset};
 use crate::read::index::{FileView, TimeEntry, TimeIndex};
-use crate::read::read_ahead::note_read_ahead;
 use crate::read::salvage::SalvagedFile;
 use crate::segment::names::SegmentFileKind;
 use crate::segment::{SegmentPart, TimestampOffset, find_timestamp};

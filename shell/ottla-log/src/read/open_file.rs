@@ -105,12 +105,6 @@ impl<F> OpenFile<F> {
         after > 0 && known.checked[after - 1].end >= range.end
     }
 
-    /// The checked parts of a range, in ascending order.
-    pub(crate) fn checked_within(&self, range: &Range<u64>) -> SmallVec<Range<u64>, 2> {
-        let inside = |known: &Range<u64>| known.start.max(range.start)..known.end.min(range.end);
-        self.known.lock().checked.iter().map(inside).filter(|part| !part.is_empty()).collect()
-    }
-
     /// Forgets that a range is checked, because its bytes may come from the disk again.
     pub(crate) fn forget_checked(&self, range: Range<u64>) {
         let checked = &mut self.known.lock().checked;
