@@ -369,11 +369,16 @@ pub(super) fn note_read_ahead<F: ottla_env::File>(
     len: usize,
     size: u64,
 ) {
-    let ahead = position.saturating_add(len as u64).saturating_add(AHEAD_BYTES).min(size);
+    let ahead = read_ahead_end(position, len).min(size);
     if position < ahead && !file.is_cached(position, ahead - position) {
         file.note_ahead(ahead);
         file.forget_checked(position..ahead);
     }
+}
+
+/// The end of the bytes that the kernel may load for a read of `len` bytes at `position`.
+pub(super) fn read_ahead_end(position: u64, len: usize) -> u64 {
+    position.saturating_add(len as u64).saturating_add(AHEAD_BYTES)
 }
 
 /// Evicts bytes from the page cache once a reader of old records has passed them. They would push new records out, and the kernel's

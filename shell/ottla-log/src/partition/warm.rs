@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ottla_env::{Disk, Env, File};
 use ottla_protocol::records::BatchHeader;
 
-use super::cold::SegmentView;
+use super::cold::{SegmentView, read_ahead_end};
 use super::{ColdRead, LogState, PartitionLog};
 use crate::fault::ReadError;
 use crate::options::{ReadOptions, Slices};
@@ -134,12 +134,17 @@ impl<E: Env> PartitionLog<E> {
         let hints = active.map_or_else(|| sealed_hints(&view, index, place, from, &options), Ok);
         let source = CachedView { file: &**file, size: view.record.size };
         let range = from..options.upper.min(view.end);
-        let found = hints.and_then(|hints| find(&source, &hints, range, &options, &file));
-        // If the headers are not in the page cache or are inconsistent, fall back to a cold read.
-        let Ok(Some(found)) = found else { return Ok(cold()) };
-        match sendable::<E>(&file, &found) {
-            Some(run) => Ok(Sendable::Warm(run)),
-            None => Ok(cold()),
+        let Ok(hints) = hints else { return Ok(cold()) };
+        let found = find(&source, &hints, range, &options, &file);
+        match found.and_then(|found| found.map_or(Ok(None), |found| sendable::<E>(&file, &found))) {
+            Ok(Some(run)) => Ok(Sendable::Warm(run)),
+            Ok(None) => Ok(cold()),
+            Err(_) => {
+                // A read that must not wait fails if it misses the page cache, but the kernel still loads its pages and reads
+                // ahead. The cold read may then find all of them cached. Without this, bytes from the disk would count as checked.
+                file.forget_checked(hints.start..read_ahead_end(hints.start, options.max_bytes));
+                Ok(cold())
+            }
         }
     }
 }
@@ -251,17 +256,20 @@ fn first_batch(
     Ok(None)
 }
 
-/// The batches as a range of the file. `None` unless all bytes are checked and in the page cache.
+/// The batches as a range of the file. `None` unless all bytes are checked, and `WouldBlock` unless they are in the page cache.
 fn sendable<E: Env>(
     file: &OpenOf<E>,
     found: &SegmentRun,
-) -> Option<FileRun<<E::Disk as Disk>::File>> {
+) -> io::Result<Option<FileRun<<E::Disk as Disk>::File>>> {
     let range = found.position..found.end;
-    let len = usize::try_from(range.end - range.start).ok()?;
-    if !file.is_checked(&range) || !file.is_cached(range.start, len as u64) {
-        return None;
+    let Ok(len) = usize::try_from(range.end - range.start) else { return Ok(None) };
+    if !file.is_checked(&range) {
+        return Ok(None);
+    }
+    if !file.is_cached(range.start, len as u64) {
+        return Err(io::ErrorKind::WouldBlock.into());
     }
     file.mark_place(found.next_offset, found.end);
     let range = FileRange::new(Arc::clone(file), range.start, len);
-    Some(FileRun { range, next_offset: found.next_offset })
+    Ok(Some(FileRun { range, next_offset: found.next_offset }))
 }

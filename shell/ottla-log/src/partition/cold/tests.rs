@@ -127,3 +127,17 @@ fn bytes_after_a_read_from_the_disk_are_checked_again() {
         assert!(matches!(cold.run_for_sending(), Err(ReadError::Corrupt { .. })));
     }
 }
+
+/// Goal: the same holds if the read that missed the page cache was one that does not wait, and no blocking read notices the miss.
+#[test]
+fn bytes_after_a_miss_of_the_page_cache_are_checked_again() {
+    for seed in 0..8 {
+        let sim = Sim::new(seed);
+        let (_dir, partition) = with_damaged_end(&sim);
+        let options = ReadOptions { max_bytes: 1000, min_one_batch: true, upper: 3 };
+        let is_warm =
+            |from| matches!(partition.read_for_sending(from, &options), Ok(Sendable::Warm(_)));
+        assert!((0..1000).any(|_| !is_warm(0)), "the simulated page cache never misses");
+        assert!(!(0..100).any(|_| is_warm(2)), "the damaged batch is sent");
+    }
+}
