@@ -29,6 +29,9 @@ pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
 pub const REPLICATION_OFFSET_CHECKPOINT: &str = "replication-offset-checkpoint";
 /// The log start offset of each partition, if it is not that of the first segment.
 pub const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
+/// The log start offset of each tiered partition that has no records in the tier. This file is not Kafka's: a restore writes it, in
+/// the same format as the others.
+pub const TIER_START_CHECKPOINT: &str = "ottla.tier-starts";
 /// The offset up to which the cleaner has compacted each partition.
 pub const CLEANER_OFFSET_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 /// Exists after a clean shutdown.

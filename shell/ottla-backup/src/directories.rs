@@ -23,7 +23,7 @@ use ottla_log::kafka_dir::meta_properties::MetaProperties;
 use ottla_log::kafka_dir::offset_checkpoint::{self, PartitionOffset};
 use ottla_log::kafka_dir::{
     LOG_START_CHECKPOINT, META_PROPERTIES, PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_OFFSET_CHECKPOINT, dir_name, partition_metadata,
+    REPLICATION_OFFSET_CHECKPOINT, TIER_START_CHECKPOINT, dir_name, partition_metadata,
 };
 use ottla_log::segment::names::{self, SegmentFileKind};
 use ottla_metadata::MetadataRecord;
@@ -166,12 +166,9 @@ async fn restore_point<E: Env>(
 
 /// Says what becomes of the tiered topics, and removes their settings if they shall be plain.
 fn tiering(point: &mut BackupPoint, without_tier: bool) -> Option<String> {
-    let mut tiered = Vec::new();
+    let tiered = Vec::from_iter(tiered_topics(point).map(str::to_owned));
     point.settings.retain(|record| match record {
         MetadataRecord::Config(one) if one.resource_type == ResourceType::Topic.code() => {
-            let is_on =
-                one.value.as_deref().is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-            tiered.extend((one.name == *TIERED && is_on).then(|| one.resource_name.to_string()));
             !(without_tier && is_tier_key(&one.name))
         }
         _ => true,
@@ -183,6 +180,17 @@ fn tiering(point: &mut BackupPoint, without_tier: bool) -> Option<String> {
         }
     };
     (!tiered.is_empty()).then(|| format!("these topics {fate}: {}", listed(&tiered)))
+}
+
+fn tiered_topics(point: &BackupPoint) -> impl Iterator<Item = &str> {
+    point.settings.iter().filter_map(|record| match record {
+        MetadataRecord::Config(one) if one.resource_type == ResourceType::Topic.code() => {
+            let is_on =
+                one.value.as_deref().is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+            (one.name == *TIERED && is_on).then_some(&*one.resource_name)
+        }
+        _ => None,
+    })
 }
 
 fn differences(point: &BackupPoint, layout: &RestoredLayout<'_>) -> Vec<String> {
@@ -418,8 +426,12 @@ impl<E: Env> DirectoryRestore<'_, E> {
                 ends.push(entry(of_topic[index]));
             }
         }
+        let tiered = tiered_topics(point).collect_set();
+        let tier_starts =
+            Vec::from_iter(starts.iter().filter(|start| tiered.contains(&*start.topic)).cloned());
         let files = [
             (LOG_START_CHECKPOINT, &starts),
+            (TIER_START_CHECKPOINT, &tier_starts),
             (RECOVERY_POINT_CHECKPOINT, &ends),
             (REPLICATION_OFFSET_CHECKPOINT, &ends),
         ];

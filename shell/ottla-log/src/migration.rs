@@ -21,6 +21,7 @@ use crate::fault::OpenError;
 use crate::kafka_dir::{
     CLEAN_SHUTDOWN, CLEANER_OFFSET_CHECKPOINT, LEADER_EPOCH_CHECKPOINT, LOG_START_CHECKPOINT,
     METADATA_FOLDER, RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT,
+    TIER_START_CHECKPOINT,
 };
 use crate::segment::names::SegmentFileKind;
 use crate::write::checkpoint::{Checkpoint, FILE_NAME};
@@ -172,6 +173,7 @@ fn remove_kafkas_files<D: Disk>(
         }
     }
     KAFKAS_FILES.iter().try_for_each(|name| root.remove(name))?;
+    root.remove(TIER_START_CHECKPOINT)?;
     root.remove(unused_export::EXPORTED)?;
     root.sync()
 }

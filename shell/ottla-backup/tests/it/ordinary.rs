@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_archive::expiry::RetentionWish;
 use ottla_backup::{BackupOptions, BackupProgress, BackupSchedule, PointChoice};
 use ottla_client::admin::{ConfigChange, Resource};
-use ottla_client::{Lane, NewTopic, ProducerRecord, Target};
+use ottla_client::{Lane, NewTopic, OffsetSpec, ProducerRecord, Target, TopicPartition};
 use ottla_env::Env;
 use ottla_env::store::Store;
 use ottla_protocol::messages::AlterClientQuotasRequest;
@@ -211,5 +211,23 @@ fn a_damaged_pack_that_a_merge_meets_begins_a_new_copy() {
         site.write("t", 7..8).await;
         assert!(writer.create().await.unwrap().fault.is_some());
         assert_eq!(verified(site).await, (vec![1, 2, 3, 4, 5, 6, 8], vec![7]));
+    });
+}
+
+/// Retention moves the log start offset of every tiered topic sooner or later. No bucket has objects of the restored cluster.
+#[test]
+fn a_restored_cluster_knows_the_start_of_a_tiered_topic() {
+    run(11, 1, async |site| {
+        let mut source = site.sibling("tiered", 1);
+        source.settings.push(("ottla.tier.url", "/tier"));
+        source.start().await;
+        source.create("t", 1, &[("remote.storage.enable", "true")]).await;
+        source.write("t", 0..20).await;
+        let partition = TopicPartition::new("t", 0);
+        assert_eq!(source.admin().delete_records(&partition, 7).await.unwrap(), 7);
+        source.back_up().await;
+        let restored = source.restored("r", 3, PointChoice::Newest).await;
+        assert_eq!(restored.offsets("t", OffsetSpec::Earliest).await[&partition], 7);
+        assert_eq!(restored.numbers("t").await, Vec::from_iter(7..20));
     });
 }

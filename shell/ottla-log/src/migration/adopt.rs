@@ -24,7 +24,8 @@ use crate::fault::OpenError;
 use crate::kafka_dir::dir_name::{self, DirName, DirRole};
 use crate::kafka_dir::{
     CLEAN_SHUTDOWN, CLEANER_OFFSET_CHECKPOINT, LOG_START_CHECKPOINT, PARTITION_METADATA,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT, partition_metadata,
+    RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT, TIER_START_CHECKPOINT,
+    partition_metadata,
 };
 use crate::options::{DataDirOptions, TopicIdPartition};
 use crate::repair::aside;
@@ -296,7 +297,9 @@ fn partition<D: Disk>(
         copying: CopyState::default(),
         epochs: log.epochs.entries().to_vec(),
         aborted: log.aborted.entries().to_vec(),
-        tier_start: None,
+        // A tiered log that does not know its start waits until the bucket proves it. The bucket of a restored cluster has no
+        // objects yet, and so never would.
+        tier_start: offsets.tier_starts.contains_key(name).then_some(local_log_start),
         cleaned_end: Some(of(&offsets.cleaned))
             .filter(|end| (0..=log.log_end).contains(end))
             .unwrap_or(0),
@@ -324,6 +327,7 @@ pub(super) struct KafkaOffsets {
     recovery_points: BTreeMap<String, i64>,
     high_watermarks: BTreeMap<String, i64>,
     local_log_starts: BTreeMap<String, i64>,
+    tier_starts: BTreeMap<String, i64>,
     pub(super) cleaned: BTreeMap<String, i64>,
     /// True if these offsets are only assumed, because Kafka's checkpoint files do not list the folder.
     is_guess: bool,
@@ -388,6 +392,7 @@ impl KafkaOffsets {
             recovery_points: read(RECOVERY_POINT_CHECKPOINT)?,
             high_watermarks: read(REPLICATION_OFFSET_CHECKPOINT)?,
             local_log_starts: read(LOG_START_CHECKPOINT)?,
+            tier_starts: read(TIER_START_CHECKPOINT)?,
             cleaned: read(CLEANER_OFFSET_CHECKPOINT)?,
             is_guess: false,
         })

@@ -360,3 +360,16 @@ fn an_exported_node_misses_a_directory_unless_kafka_has_run() {
     disk.remove_file(Path::new("/data/.kafka_cleanshutdown")).unwrap();
     assert!(found(&disk).unwrap().contains_key("load-1"));
 }
+
+/// The text is a sample of version 0 of that file.
+#[test]
+fn only_the_logs_that_a_restore_names_get_a_start_in_the_tier() {
+    let disk = kafkas_disk("stopped");
+    let file = Path::new("/data/ottla.tier-starts");
+    disk.replace_file(file, b"0\n1\ntrimmed 0 90\n").unwrap();
+    let (_sim, dirs) = open(&disk).unwrap();
+    let start_of = |log: &Log| Some((log.id().to_string(), log.tiered()?.log_start_offset));
+    let starts = Vec::from_iter(dirs.partitions().iter().filter_map(start_of));
+    assert_eq!(starts, [("trimmed-0".to_owned(), 90)]);
+    assert!(!disk.try_exists(file).unwrap());
+}
