@@ -56,20 +56,8 @@ impl JsonSchema {
     }
 
     pub(crate) fn is_list(&self) -> bool {
-        !self.outermost().any(|node| lists_arrays(node) == Some(false)) && self.describes_array(0)
-    }
-
-    /// Whether a subschema or one of its alternatives is written for arrays. The graph limits the depth of this recursion.
-    fn describes_array(&self, at: usize) -> bool {
-        let node = &self.graph.nodes[at];
-        lists_arrays(node).unwrap_or_else(|| {
-            let is_used = |keyword: &str| {
-                node.checks.contains_key(keyword) || node.below.contains_key(keyword)
-            };
-            let branches = ["$ref", "allOf", "anyOf", "oneOf", "then", "else"];
-            let mut branches = branches.into_iter().flat_map(|keyword| node.all(keyword));
-            ARRAY_KEYWORDS.into_iter().any(is_used) || branches.any(|at| self.describes_array(at))
-        })
+        let mut types = self.outermost().filter_map(|node| node.checks.get("type"));
+        types.any(|names| names.to_string().contains("array"))
     }
 
     pub(crate) fn field_names(&self) -> Vec<&str> {
@@ -95,18 +83,6 @@ impl JsonSchema {
             .to_string())
     }
 }
-
-/// Whether an array is among the types or the values that a subschema allows. `None` if it lists neither.
-fn lists_arrays(node: &Subschema) -> Option<bool> {
-    match (node.checks.get("type"), node.checks.get("enum")) {
-        (Some(names), _) => Some(names.to_string().contains("array")),
-        (None, Some(Value::Array(values))) => Some(values.iter().any(Value::is_array)),
-        _ => None,
-    }
-}
-
-const ARRAY_KEYWORDS: [&str; 7] =
-    ["items", "prefixItems", "unevaluatedItems", "contains", "minItems", "maxItems", "uniqueItems"];
 
 fn not_json(text: &str, error: &serde_json::Error) -> SchemaError {
     SchemaError::new(format_args!("the schema is not JSON: {}", syntax_fault(text, error)))

@@ -54,27 +54,6 @@ fn an_error_shows_the_allowed_values_as_json() {
 }
 
 #[test]
-fn a_schema_can_describe_an_array_without_naming_that_type_itself() {
-    let list = json!({"type": "array"});
-    for (document, is_list) in [
-        (json!({"type": ["null", "array"]}), true),
-        (json!({"anyOf": [list, {"type": "null"}]}), true),
-        (json!({"oneOf": [{"$ref": "#/definitions/list"}], "definitions": {"list": list}}), true),
-        (json!({"const": [1, 2]}), true),
-        (json!({"uniqueItems": true}), true),
-        (json!({"items": {"type": "object"}}), true),
-        (json!({}), false),
-        (json!({"enum": [1, 2]}), false),
-        (json!({"not": list}), false),
-        (json!({"properties": {"lines": list}}), false),
-        (json!({"type": "object", "items": list}), false),
-        (json!({"allOf": [{"type": "object"}, {"uniqueItems": true}]}), false),
-    ] {
-        assert_eq!(schema(&document).is_list(), is_list, "{document}");
-    }
-}
-
-#[test]
 fn each_draft_keeps_its_meaning() {
     let four = "http://json-schema.org/draft-04/schema#";
     let latest = "https://json-schema.org/draft/2020-12/schema";
