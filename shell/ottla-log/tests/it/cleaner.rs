@@ -273,10 +273,13 @@ fn a_reader_keeps_the_old_file() {
         // Nobody has appended for a while, so the batches have left the memory.
         settle(&env).await;
         let expected = log.read_blocking(0, &options).unwrap().into_bytes();
-        // The simulated page cache drops pages at random.
+        // The simulated page cache drops pages at random, and the batches need a new check after that.
         let warm = (0..100).find_map(|_| match log.read_for_sending(0, &options).unwrap() {
             Sendable::Warm(run) => Some(run),
-            _ => None,
+            _ => {
+                log.read_blocking(0, &options).unwrap();
+                None
+            }
         });
         let run = warm.unwrap();
         clean_all(&env, &log, &LIMITS).await;

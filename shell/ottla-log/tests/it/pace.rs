@@ -188,9 +188,10 @@ fn a_heavy_load_is_written_once_and_stays_ready_for_sending() {
         assert_eq!(at.file_bytes(), at.log.size_in_bytes(), "after {count} appends");
     }
     let options = ReadOptions { max_bytes: 1 << 20, min_one_batch: true, upper: i64::MAX };
-    // Try often, because the simulated page cache reports pages as missing at random.
-    let is_warm = |_| matches!(at.log.read_for_sending(1, &options), Ok(Sendable::Warm(_)));
-    assert!((0..100).any(is_warm));
+    // The simulated page cache reports pages as missing at random, and the next 9 MiB need a new check then. So each attempt
+    // begins after those.
+    let is_warm = |from| matches!(at.log.read_for_sending(from, &options), Ok(Sendable::Warm(_)));
+    assert!((1..130).step_by(20).any(is_warm));
 }
 
 /// Goal: recovery truncates zeroes after the last batch. Release 02c45b33 padded the last page of a busy segment with zeroes.
