@@ -25,7 +25,7 @@ FROM scratch AS files
 COPY --from=build /image /
 LABEL org.opencontainers.image.title="Ottla" \
       org.opencontainers.image.description="Event streaming broker that is compatible with Apache Kafka" \
-      org.opencontainers.image.version="0.7.0" \
+      org.opencontainers.image.version="0.8.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin OTTLA_IMAGE=1
 WORKDIR /opt/kafka

@@ -54,7 +54,7 @@ function pageTest(app, flags, use) {
     try {
       await until(
         'the application has started',
-        () => (assert.equal(started.exitCode, null), output.includes('Open http')),
+        () => (assert.equal(started.exitCode, null, `${app} has ended: ${output}`), output.includes('Open http')),
       )
       const page = await open()
       await use(page, { open, syslogPort })

@@ -8,7 +8,7 @@ export class LiveState<Value = unknown> {
   constructor(options: Options<Value>)
   /** The maps are current only while this is `live`. Until then they keep their last values. */
   readonly status: Status
-  /** Why the status is not `live`, if that is known. */
+  /** Why the status is not `live`, if that is known, or which records the filter cannot judge. */
   readonly problem: string
   /** The values of a topic by the text forms of their keys. It is always the same map. Throws for a topic that is not in `topics`. */
   map(topic: string): Map<string, Value>

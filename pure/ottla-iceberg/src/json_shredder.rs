@@ -188,7 +188,7 @@ fn add_scalar(leaf: &mut LeafBuffer, of: Primitive, json: &str, repetition: i16)
             Err(_) => scaled(json, 0, Rounding::Exact)?.try_into().ok()?,
         },
         Primitive::Double => {
-            json.parse::<f64>().ok().filter(|number| number.is_finite())?.to_bits().cast_signed()
+            json.parse().ok().filter(|number| is_held(*number, json))?.to_bits().cast_signed()
         }
         Primitive::Date => (nanos(TimeKind::Date)? / NANOS_PER_DAY) as i64,
         Primitive::Timestamptz => nanos(TimeKind::Instant)?.div_euclid(1000) as i64,
@@ -197,6 +197,22 @@ fn add_scalar(leaf: &mut LeafBuffer, of: Primitive, json: &str, repetition: i16)
     };
     leaf.push_number(number, repetition);
     Some(())
+}
+
+/// Whether a double stands for this number. A fraction may be rounded, but not to 0. An integer may be an id, and must keep its digits.
+#[inline]
+fn is_held(number: f64, json: &str) -> bool {
+    const EXACT_BELOW: f64 = (1_u64 << 53) as f64;
+    if number == 0.0 {
+        return scaled(json, 0, Rounding::Exact) == Some(0);
+    }
+    // JavaScript writes a large double as its shortest digits and zeros, and Python as its exact value.
+    let is_double = || {
+        json.contains(['.', 'e', 'E'])
+            || number.to_string() == json
+            || format!("{number:.0}") == json
+    };
+    number.abs() < EXACT_BELOW || number.is_finite() && is_double()
 }
 
 /// The content of a JSON string.

@@ -49,6 +49,15 @@ pub(crate) struct SnapshotSummary {
     pub(crate) added_records: String,
     pub(crate) total_data_files: String,
     pub(crate) total_records: String,
+    /// A table has no deletes, but Doris needs these two counts.
+    #[serde(default = "zero")]
+    pub(crate) total_position_deletes: String,
+    #[serde(default = "zero")]
+    pub(crate) total_equality_deletes: String,
+}
+
+pub(crate) fn zero() -> String {
+    "0".to_owned()
 }
 
 impl TableMetadata {

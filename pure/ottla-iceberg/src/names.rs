@@ -71,6 +71,19 @@ fn number(digits: &str) -> Option<i64> {
         .then(|| digits.parse().ok())?
 }
 
+/// The location of a topic's table in a store. Iceberg wants a URI, and Trino and ClickHouse refuse a path without a scheme.
+pub fn location(store_url: &str, topic: &str) -> String {
+    let scheme = if store_url.starts_with('/') { FOLDER_SCHEME } else { "" };
+    format!("{scheme}{store_url}/{topic}")
+}
+
+/// Whether a stored location names the place of `current`. Release 0.7.0 wrote that of a folder without its scheme.
+pub fn is_same_place(stored: &str, current: &str) -> bool {
+    stored == current || current.strip_prefix(FOLDER_SCHEME) == Some(stored)
+}
+
+const FOLDER_SCHEME: &str = "file://";
+
 #[cfg(test)]
 mod tests {
     use super::*;

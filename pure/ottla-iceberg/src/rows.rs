@@ -99,6 +99,27 @@ impl<'a> RowEncoder<'a> {
         empty.map(|node| node.path.clone()).filter(|path| declared.contains(path)).collect()
     }
 
+    /// A field of the records whose name differs only in case from a part of one of these paths.
+    pub fn field_in_other_case(&self, paths: &[String]) -> Option<String> {
+        fn find(json: &serde_json::Value, names: &[&str]) -> Option<String> {
+            if let Some(items) = json.as_array() {
+                return items.iter().find_map(|item| find(item, names));
+            }
+            let members = json.as_object()?;
+            members.iter().find_map(|(key, inner)| {
+                let is_meant =
+                    |name: &&str| name.eq_ignore_ascii_case(key) && !members.contains_key(*name);
+                names.iter().any(is_meant).then(|| key.clone()).or_else(|| find(inner, names))
+            })
+        }
+        let names = Vec::from_iter(paths.iter().flat_map(|path| path.split(['.', '[', ']', '"'])));
+        let rows = if names.is_empty() { 0 } else { self.records.count() };
+        let values = (0..rows).filter_map(|index| self.records.get(index).value);
+        values
+            .filter_map(|value| serde_json::from_slice(value).ok())
+            .find_map(|json| find(&json, &names))
+    }
+
     pub fn is_done(&self) -> bool {
         self.next == self.records.count()
     }

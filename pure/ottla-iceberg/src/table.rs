@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use crate::manifest::{DataFile, ManifestFile, ManifestWriter};
-use crate::metadata::{Snapshot, SnapshotSummary, TableMetadata};
+use crate::metadata::{Snapshot, SnapshotSummary, TableMetadata, zero};
 use crate::names;
 use crate::position::TopicPosition;
 use crate::properties::TableProperties;
@@ -63,8 +63,10 @@ impl TableState {
         metadata.updated_ms = now_ms.max(metadata.updated_ms.saturating_add(1));
         if metadata.location != location {
             assert!(self.sealed_manifests.is_empty(), "sealed manifests would keep the old paths");
+            if !names::is_same_place(&metadata.location, location) {
+                metadata.snapshots.clear();
+            }
             metadata.location = location.to_owned();
-            metadata.snapshots.clear();
         }
         let (replaced, added) = match change {
             TableChange::Replace { replaced, merged } => (replaced, vec![merged]),
@@ -149,6 +151,8 @@ impl TableState {
                     .sum::<i64>()
                     .to_string(),
                 total_records: self.rows().to_string(),
+                total_position_deletes: zero(),
+                total_equality_deletes: zero(),
             },
         };
         objects.push((list, writer.list(&manifests)));

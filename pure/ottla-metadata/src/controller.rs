@@ -17,6 +17,7 @@ use ottla_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, UnregisterBrokerRequest,
     UnregisterControllerRequest, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
+use ottla_protocol::private_fields::{DiskIgnoresCase, WantedMinInsyncReplicas};
 
 use crate::image::{DelegationToken, MetadataImage, ReplayError};
 use crate::record::MetadataRecord;
@@ -277,7 +278,14 @@ impl Controller {
                 registration::register(image, soft, now_ms, asked)
             }
             ControllerCommand::BrokerHeartbeat(request) => {
-                heartbeat::heartbeat(image, soft, now_ms, &request)
+                let fields = &request.unknown_tagged_fields;
+                soft.disks_ignore_case |= DiskIgnoresCase::is_among(fields);
+                let mut decision = heartbeat::heartbeat(image, soft, now_ms, &request);
+                if decision.records.is_empty() {
+                    decision.records =
+                        min_isr::raise(image, soft, WantedMinInsyncReplicas::among(fields));
+                }
+                decision
             }
             ControllerCommand::BrokerLost { broker_id, broker_epoch } => {
                 heartbeat::lost(image, soft, broker_id, broker_epoch)

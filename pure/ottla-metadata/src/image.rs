@@ -26,7 +26,7 @@ pub use acls::UserGroups;
 pub use acls::{Acl, AclSelector, Acls};
 pub(crate) use acls::{AclSubject, HostPattern};
 pub use brokers::{BrokerRegistration, Brokers, ListenerEndpoint, SupportedRange};
-pub use configs::{ConfigResource, Configs, Overrides, ResourceType};
+pub use configs::{ConfigResource, Configs, MIN_INSYNC_REPLICAS, Overrides, ResourceType};
 pub use controllers::{ControllerRegistration, Controllers};
 pub use features::{
     ELIGIBLE_LEADER_REPLICAS, Features, KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SUPPORTED,

@@ -8,7 +8,9 @@ use ottla_protocol::messages::{
     ClientQuotaRecord, ConfigRecord, FeatureLevelRecord, PartitionRecord, ProducerIdsRecord,
     RegisterBrokerRecord, RegisterControllerRecord, TopicRecord, UserScramCredentialRecord,
 };
+use ottla_protocol::private_fields::StoredByController;
 
+use crate::image::MIN_INSYNC_REPLICAS;
 use crate::image::{
     BrokerRegistration, ControllerRegistration, METADATA_VERSION, MetadataImage, PartitionId,
     PartitionRegistration, TopicImage,
@@ -142,12 +144,15 @@ pub(crate) fn partition(
 fn configs(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
     for (resource, settings) in image.configs.iter() {
         records.extend(settings.iter().map(|(name, value)| {
+            let is_marked = image.configs.is_min_isr_automatic
+                && resource.is_all_brokers()
+                && name == MIN_INSYNC_REPLICAS;
             ConfigRecord {
                 resource_type: resource.resource_type.code(),
                 resource_name: Str::copy_from(&resource.name),
                 name: Str::copy_from(name),
                 value: Some(Str::copy_from(value)),
-                ..Default::default()
+                unknown_tagged_fields: Vec::from_iter(is_marked.then(StoredByController::field)),
             }
             .into()
         }));

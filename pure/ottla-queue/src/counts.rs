@@ -19,8 +19,8 @@ pub struct QueueTotals {
     pub removed: u64,
     /// Records whose header with a delay or expiry time cannot be parsed.
     pub unreadable: u64,
-    /// Records whose delay was shortened to fit the topic's retention.
-    pub shortened: u64,
+    /// Records whose due time is beyond the topic's retention.
+    pub beyond_retention: u64,
 }
 
 impl std::ops::AddAssign for QueueTotals {
@@ -34,6 +34,6 @@ impl std::ops::AddAssign for QueueTotals {
         self.dead += more.dead;
         self.removed += more.removed;
         self.unreadable += more.unreadable;
-        self.shortened += more.shortened;
+        self.beyond_retention += more.beyond_retention;
     }
 }

@@ -36,6 +36,8 @@ pub enum DeadLetterCause {
     Rejected,
     DeliveryLimit,
     TimeToLive,
+    /// The due time is unreadable, or beyond the topic's retention.
+    DueTime,
 }
 
 impl DeadLetterCause {
@@ -45,6 +47,7 @@ impl DeadLetterCause {
             DeadLetterCause::Rejected => "Offset rejected by client.",
             DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
             DeadLetterCause::TimeToLive => "Offset exceeded its time to live.",
+            DeadLetterCause::DueTime => "Offset cannot be delivered at its due time.",
         }
     }
 }

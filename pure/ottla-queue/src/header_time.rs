@@ -6,28 +6,27 @@ use time::{Date, OffsetDateTime, PrimitiveDateTime};
 /// Parses a Unix timestamp, or a date and time in ISO 8601, into milliseconds since 1970. A time without a zone is UTC.
 pub(crate) fn time_ms(text: &str) -> Option<i64> {
     let text = text.trim();
-    if let Ok(number) = text.parse() {
-        return Some(of_number(number));
-    }
-    match text.parse::<f64>() {
-        Ok(seconds) if SECONDS.contains(&(seconds as i64)) => Some((seconds * 1e3).ceil() as i64),
-        Ok(number) => number.is_finite().then(|| of_number(number as i64)),
-        Err(_) => of_date(text),
-    }
+    let of_float = |number: f64| match SECONDS.contains(&(number as i64)) {
+        true => Some((number * 1e3).ceil() as i64),
+        false => of_number(number as i64).filter(|_| number.is_finite()),
+    };
+    let number = text.parse().map_or_else(|_| of_float(text.parse().ok()?), of_number);
+    number.or_else(|| of_date(text))
 }
 
-/// The unit of a timestamp is guessed from its magnitude. For dates from 2001 on, the ranges of the units do not overlap for
-/// thousands of years.
+/// The magnitude of a timestamp gives its unit. For dates from 2001 on, the ranges of the units do not overlap for thousands of
+/// years. A number outside of them is no time, but something else, such as a duration. Only 0 is taken, for "at once".
 const SECONDS: std::ops::Range<i64> = 1_000_000_000..100_000_000_000;
+const MILLIS_FROM: i64 = 1_000_000_000_000;
 const MICROS_FROM: i64 = 1_000_000_000_000_000;
 const NANOS_FROM: i64 = 1_000_000_000_000_000_000;
 
-fn of_number(number: i64) -> i64 {
+fn of_number(number: i64) -> Option<i64> {
     match number {
-        NANOS_FROM.. => number / 1_000_000,
-        MICROS_FROM.. => number / 1000,
-        _ if SECONDS.contains(&number) => number * 1000,
-        _ => number,
+        NANOS_FROM.. => Some(number / 1_000_000),
+        MICROS_FROM.. => Some(number / 1000),
+        MILLIS_FROM.. | 0 => Some(number),
+        _ => SECONDS.contains(&number).then(|| number * 1000),
     }
 }
 
@@ -64,11 +63,22 @@ mod tests {
             "2026-12-31T19:00:00-05:00",
             "2027-01-01T01:00+01:00[Europe/Paris]",
             "20270101T000000Z",
+            "20270101",
         ] {
             assert_eq!(time_ms(text), Some(1_798_761_600_000), "{text}");
         }
         assert_eq!(time_ms("1798761600.25"), Some(1_798_761_600_250));
-        for text in ["", "soon", "NaN", "inf", "2027-02-30", "2027-01-01T25:00:00Z"] {
+        for text in [
+            "",
+            "soon",
+            "3600",
+            "-5",
+            "202701011200",
+            "NaN",
+            "inf",
+            "2027-02-30",
+            "2027-01-01T25:00:00Z",
+        ] {
             assert_eq!(time_ms(text), None, "{text}");
         }
     }

@@ -17,10 +17,10 @@ pub enum NoticeKind {
     GivenUp(DeadLetterCause),
     /// The records fell below the log start offset before they were finished.
     Removed,
-    /// A header with a delay or expiry time cannot be parsed.
+    /// A header with an expiry time cannot be parsed.
     Unreadable,
-    /// The records' delay was shortened to fit the topic's retention.
-    Shortened,
+    /// The records wait for a due time that is unreadable, or beyond the topic's retention.
+    Unschedulable,
 }
 
 /// The limit that makes delayed or blocked records hold up the delivery of other records.

@@ -49,8 +49,8 @@ pub struct SharedQueue {
     is_node_full: bool,
     /// The maximum number of offset ranges that the share coordinator can store for this partition.
     ranges_max: i64,
-    /// The wall-clock time at which the last record is due whose delay was shortened to fit the topic's retention.
-    shortened_until_ms: i64,
+    /// The offsets and due times of the waiting records whose time is unreadable or beyond the topic's retention.
+    unschedulable: BTreeMap<i64, i64>,
     order: KeyOrder,
     ahead: DueExcerpts,
     /// The changes for the next write to the share coordinator, and (next field) those of the write in flight.
@@ -124,10 +124,9 @@ impl SharedQueue {
         self.notices.take(self.now.monotonic_ms, is_last)
     }
 
-    /// Whether any waiting record will be delivered earlier than requested, because its delay was shortened to fit the topic's
-    /// retention.
-    pub fn has_shortened_delays(&self) -> bool {
-        self.now.wall_ms < self.shortened_until_ms
+    /// Whether a record waits for a due time that is unreadable or beyond the topic's retention, and so may never be delivered.
+    pub fn has_unschedulable_records(&self) -> bool {
+        self.unschedulable.values().any(|due_ms| self.now.wall_ms < *due_ms)
     }
 
     /// Makes records available again after a failed delivery. If the group has a back-off, they first wait for it to end.
@@ -181,6 +180,7 @@ impl SharedQueue {
         self.spans.cut_below(start);
         self.free_keys(passed);
         self.scanned = self.scanned.max(start);
+        self.unschedulable.extract_if(..start, |_, _| true).for_each(drop);
         while let Some(in_flight) =
             self.in_flight_batches.first_entry().filter(|in_flight| *in_flight.get() <= start)
         {

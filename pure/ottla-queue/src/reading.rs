@@ -125,9 +125,15 @@ pub(crate) struct RecordFacts {
     pub(crate) key: Option<u64>,
     pub(crate) due_ms: Option<i64>,
     pub(crate) expires_ms: Option<i64>,
-    pub(crate) is_due_unreadable: bool,
+    pub(crate) due_fault: Option<DueTimeFault>,
     pub(crate) is_expiry_unreadable: bool,
-    pub(crate) is_shortened: bool,
+}
+
+/// Why a record cannot be delivered at its due time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DueTimeFault {
+    Unreadable,
+    BeyondRetention,
 }
 
 impl LogReading {
@@ -379,9 +385,13 @@ fn overlapping<'a>(ranges: &'a [Range<i64>], offsets: &Range<i64>) -> &'a [Range
 impl RecordFacts {
     fn of(record: &RecordRef<'_>, rules: &QueueRules) -> RecordFacts {
         let timestamp = Some(record.timestamp).filter(|timestamp| *timestamp >= 0);
-        let (asked_ms, is_due_unreadable) = time_of(record, &rules.delay, timestamp);
-        let latest_ms = timestamp.zip(rules.delay_max_ms).map(|(at, most)| at.saturating_add(most));
-        let due_ms = asked_ms.map(|asked| asked.min(latest_ms.unwrap_or(i64::MAX)));
+        let (due_ms, is_due_unreadable) = time_of(record, &rules.delay, timestamp);
+        let deleted_ms = timestamp.zip(rules.retention_ms).map(|(at, ms)| at.saturating_add(ms));
+        let (due_ms, due_fault) = match due_ms.zip(deleted_ms) {
+            _ if is_due_unreadable => (Some(i64::MAX), Some(DueTimeFault::Unreadable)),
+            Some((due, deleted)) if due > deleted => (due_ms, Some(DueTimeFault::BeyondRetention)),
+            _ => (due_ms, None),
+        };
         let (expires_ms, is_expiry_unreadable) =
             time_of(record, &rules.time_to_live, due_ms.max(timestamp));
         let key = record.key.filter(|_| rules.orders_by_key).map(|key| {
@@ -394,9 +404,8 @@ impl RecordFacts {
             key,
             due_ms,
             expires_ms,
-            is_due_unreadable,
+            due_fault,
             is_expiry_unreadable,
-            is_shortened: due_ms != asked_ms,
         }
     }
 }

@@ -13,8 +13,8 @@ pub struct QueueRules {
     pub backoff: Option<RetryBackoff>,
     /// The time before which a record is not delivered. Its `after_ms` counts from the record's timestamp.
     pub delay: TimeRule,
-    /// The maximum delay. With a longer one, the topic's retention would delete the record before it is delivered.
-    pub delay_max_ms: Option<i64>,
+    /// The topic's retention, if the group has delays. It would delete a record with a longer delay before its delivery.
+    pub retention_ms: Option<i64>,
     /// The time at which a record expires, and is no longer delivered. Its `after_ms` counts from the end of the delay.
     pub time_to_live: TimeRule,
     pub orders_by_key: bool,
@@ -43,7 +43,7 @@ impl Default for QueueRules {
             has_dead_letters: false,
             backoff: None,
             delay: TimeRule::default(),
-            delay_max_ms: None,
+            retention_ms: None,
             time_to_live: TimeRule::default(),
             orders_by_key: false,
         }

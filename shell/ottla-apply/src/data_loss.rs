@@ -8,15 +8,37 @@ use crate::change::SettingChange;
 
 pub(crate) const TTL_KEY: &str = "ottla.share.ttl.ms";
 
+/// What more partitions cost in a topic with these settings.
+pub fn of_more_partitions(settings: &DescribedSettings) -> Option<String> {
+    let cost = "more partitions move keys, and compaction never removes their old values";
+    settings.has_policy("compact").then(|| cost.to_owned())
+}
+
+/// What it costs to give the settings `found` these values.
+pub fn of_new_values(found: &DescribedSettings, values: &[(String, String)]) -> Vec<String> {
+    let mut after = found.clone();
+    after.values.extend(values.iter().cloned());
+    let old = |key: &str| found.values.get(key).map(String::as_str);
+    values.iter().filter_map(|(key, new)| cost_of(key, old(key), Some(new), &after)).collect()
+}
+
 /// `after` has the settings of the topic or queue with all changes.
 pub(crate) fn cost(change: &SettingChange, after: &DescribedSettings) -> Option<String> {
-    let key = &change.key;
-    let Some(new) = &change.new else {
+    cost_of(&change.key, change.old.as_deref(), change.new.as_deref(), after)
+}
+
+fn cost_of(
+    key: &str,
+    old: Option<&str>,
+    new: Option<&str>,
+    after: &DescribedSettings,
+) -> Option<String> {
+    let Some(new) = new else {
         return (key == "retention.ms" && after.has_policy("delete")).then(|| {
             format!("the default {key} may be shorter, and reading it needs describe-configs on the cluster")
         });
     };
-    let old = change.old.as_deref().unwrap_or_default();
+    let old = old.unwrap_or_default();
     // A negative limit is no limit.
     let limit = |text: &str| {
         text.trim()
@@ -26,7 +48,7 @@ pub(crate) fn cost(change: &SettingChange, after: &DescribedSettings) -> Option<
             .unwrap_or(u64::MAX)
     };
     let is_lower = limit(new) < limit(old);
-    let effect = match key.as_str() {
+    let effect = match key {
         _ if is_same(old, new) => return None,
         POLICY if after.has_policy("compact") && !old.contains("compact") => {
             "deletes all but the last record of each key"

@@ -11,7 +11,7 @@ mod create_topics;
 pub mod files;
 
 mod change;
-mod data_loss;
+pub mod data_loss;
 mod cluster_state;
 mod ownership;
 mod defaults;

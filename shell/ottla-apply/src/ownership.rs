@@ -80,7 +80,8 @@ impl<'a> DeclaredResource<'a> {
         self.found.own.iter().filter(move |key| {
             let is_of_dead_letters = key.starts_with("errors.deadletterqueue.")
                 || key.starts_with("ottla.share.dead.letters.")
-                || takes_dead_letters && [BATCH_BYTES, POLICY].contains(&key.as_str());
+                || takes_dead_letters
+                    && [BATCH_BYTES, POLICY, "retention.ms"].contains(&key.as_str());
             self.owns_settings
                 && !self.settings.contains_key(*key)
                 && !key.ends_with(".throttled.replicas")
@@ -114,8 +115,9 @@ const APPLICATION_SUFFIXES: [&str; 6] =
     ["-changelog", "-repartition", "-dlq", ".dlq", "-dlt", ".dlt"];
 
 /// The keys that `queue work`, `queue push` and the HTTP routes give a queue that lacks them.
-const WORKER_KEYS: [&str; 4] = [
+const WORKER_KEYS: [&str; 5] = [
     "ottla.share.order.by.key",
+    "ottla.share.push.url.hashes",
     "ottla.share.retry.backoff.ms",
     "share.delivery.count.limit",
     "share.isolation.level",

@@ -151,13 +151,11 @@ impl Plan {
         self.configure(&DeclaredResource::topic(name, entry, &found.settings), state, options);
         match topic.partitions {
             Some(to) if to as usize > found.partitions => {
-                let cost =
-                    "more partitions move keys, and compaction never removes their old values";
                 let step = self.add(
                     Change::AddPartitions { topic: name.clone(), from: found.partitions, to },
                     Some(location),
                 );
-                step.cost = found.settings.has_policy("compact").then(|| cost.to_owned());
+                step.cost = data_loss::of_more_partitions(&found.settings);
             }
             Some(to) if (to as usize) < found.partitions => {
                 self.errors.push(too_few("partitions", found.partitions))

@@ -18,6 +18,8 @@ pub mod health;
 mod lag;
 mod losses;
 mod producers;
+#[doc(hidden)]
+pub mod queue_setup;
 mod quotas;
 mod rebalances;
 mod records;
@@ -51,8 +53,8 @@ pub use replicas::{Election, Fates, Reassignment};
 pub use reset::{OffsetGoal, OffsetMove};
 pub use round::FailedBrokers;
 pub use share_groups::{
-    SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL, ShareGroupDescription, ShareGroupMemberDescription,
-    ShareGroupOffset,
+    LEASE_IDLE_AFTER, SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL, ShareGroupDescription,
+    ShareGroupMemberDescription, ShareGroupOffset,
 };
 pub use status::{
     BrokerStatus, ClusterProblem, ClusterStatus, LogDirStatus, NodeContact, NodeStatus,

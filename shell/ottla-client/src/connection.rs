@@ -50,6 +50,8 @@ pub struct Connection<E: Env> {
     spent_at: Mutex<Option<MonoTime>>,
     /// Readers that share the connection fetch in turn. Under a quota, one of them could otherwise lose each race for a response.
     pub(crate) fetch_turn: tokio::sync::Mutex<()>,
+    /// For each partition, an epoch of its leader and an earlier one, and the offset at which that one ends.
+    pub(crate) epoch_ends: Mutex<BTreeMap<crate::TopicPartition, ([i32; 2], i64)>>,
 }
 
 /// The callers that wait for responses, or the reason why there will be none.
@@ -241,6 +243,7 @@ impl<E: Env> Connection<E> {
             reader,
             spent_at: Mutex::new(None),
             fetch_turn: tokio::sync::Mutex::default(),
+            epoch_ends: Mutex::default(),
         }
     }
 

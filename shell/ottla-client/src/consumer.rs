@@ -74,7 +74,7 @@ pub struct ConsumerOptions {
     pub fetch_max_wait: Duration,
     /// The maximum number of records that one poll returns.
     pub poll_records_max: usize,
-    /// The consumer's rack (`client.rack`). Empty if it has none.
+    /// The consumer's rack (`client.rack`), for the assignor of its group. Empty if it has none. Records always come from leaders.
     pub rack: Str,
 }
 

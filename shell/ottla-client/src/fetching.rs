@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_cursor::{CursorEvent, CursorStep, FetchPoint, LeaderView, PartitionCursor};
 use ottla_env::Env;
+use ottla_env::compile_once;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
@@ -17,7 +18,10 @@ use crate::error::{Error, Result};
 use crate::offsets::{self, Isolation, OffsetSpec};
 use crate::topic_partition::TopicPartition;
 
-/// One fetch from one leader. It has no fetch session.
+mod epoch_check;
+
+/// One fetch from one leader. It has no fetch session. It names no rack, because the leader would then answer with a follower to ask
+/// (KIP-392) in place of the records.
 #[derive(Debug, Clone)]
 pub struct FetchPlan {
     /// The first ones may fill the response.
@@ -26,7 +30,6 @@ pub struct FetchPlan {
     pub min_bytes: i32,
     pub max_wait: Duration,
     pub isolation: Isolation,
-    pub rack: Str,
 }
 
 /// One partition of a fetch.
@@ -53,7 +56,6 @@ impl FetchPlan {
             min_bytes: 1,
             max_wait: Duration::ZERO,
             isolation: Isolation::ReadCommitted,
-            rack: Str::default(),
         }
     }
 
@@ -88,7 +90,6 @@ impl FetchPlan {
             max_bytes: self.max_bytes,
             isolation_level: self.isolation.code(),
             topics: topics.map(topic).collect(),
-            rack_id: self.rack.clone(),
             ..FetchRequest::default()
         }
     }
@@ -129,7 +130,7 @@ impl<E: Env> Client<E> {
         let response = connection
             .call_in_turn(&plan.request_in(version), version, plan.max_wait, None)
             .await?;
-        self.take_answers(plan, response)
+        self.take_answers(&connection, plan, response).await
     }
 
     /// Sends a fetch over a link that may be slow, and repeats it while the broker throttles this client.
@@ -166,7 +167,7 @@ impl<E: Env> Client<E> {
                 if !throttle.is_zero() {
                     env.sleep(throttle.min(THROTTLED_MAX)).await;
                 }
-                return Ok((self.take_answers(plan, response)?, connection));
+                return Ok((self.take_answers(&connection, plan, response).await?, connection));
             }
             env.sleep(throttle.clamp(THROTTLE_PAUSE_MIN, THROTTLED_MAX)).await;
         }
@@ -178,8 +179,14 @@ impl<E: Env> Client<E> {
 
     /// The client keeps the latest leader epoch that it has heard of. A restored cluster has lower ones, and would reject that epoch
     /// for ever. So the metadata of a topic is replaced after a leader has not known the epoch.
-    fn take_answers(&self, plan: &FetchPlan, response: FetchResponse) -> Result<FetchAnswers> {
-        let answers = plan.answers(response)?;
+    async fn take_answers(
+        &self,
+        connection: &Connection<E>,
+        plan: &FetchPlan,
+        response: FetchResponse,
+    ) -> Result<FetchAnswers> {
+        let mut answers = plan.answers(response)?;
+        compile_once(epoch_check::add_divergences(connection, plan, &mut answers)).await?;
         for (one, answer) in plan.partitions.iter().zip(&answers) {
             if answer
                 .as_ref()

@@ -21,6 +21,7 @@ use crate::client::{Client, Lane};
 use crate::error::{Error, Result};
 use crate::partitioner;
 
+mod batch;
 mod accumulator;
 mod leaders;
 pub(crate) mod link;

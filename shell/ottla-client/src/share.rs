@@ -235,6 +235,12 @@ impl<E: Env> ShareConsumer<E> {
         self.queue(&record, ShareAck::Release);
     }
 
+    /// Gives back a record that has not failed, for example because the member stops. Ottla does not count this delivery, and offers
+    /// the record again at once. Apache Kafka takes it for a [`Self::release`].
+    pub fn give_back(&mut self, record: LockedRecord) {
+        self.queue_ack(&record, QueuedAck::of(&record, ShareAck::Release).without_failure());
+    }
+
     /// Gives up a record for good. It becomes a dead letter if the group has a topic for them.
     pub fn reject(&mut self, record: LockedRecord) {
         self.queue(&record, ShareAck::Reject);
@@ -292,6 +298,11 @@ impl<E: Env> ShareConsumer<E> {
     /// Commits, releases all other records, and leaves the group. Returns the outcomes of the commit.
     pub async fn close(mut self) -> Vec<AckOutcome> {
         let outcomes = self.commit().await;
+        // The application has never seen these records, and the end of the session would count their delivery.
+        for record in self.take_arrived() {
+            self.give_back(record);
+        }
+        let _or_the_end_of_the_session_releases_them = self.commit().await;
         // The end of a connection releases its records too, so a broker that is silent need not be waited for.
         let env = self.client.env().clone();
         let limit = self.options.fetch_max_wait + FAREWELL_MAX;

@@ -207,8 +207,8 @@ pub trait Disk: Clone + Send + Sync + 'static {
         false
     }
 
-    /// Whether two names that differ only in case may be one file, as on the usual disks of macOS.
-    fn may_ignore_case(&self) -> bool {
+    /// Whether this file, whose name is in lower case, is also found in upper case, as on the usual disks of macOS and Windows.
+    fn ignores_case(&self, _file: &Path) -> bool {
         false
     }
 

@@ -118,13 +118,13 @@ impl StoredTables {
     ) -> CatalogResult<Option<CurrentVersion>> {
         let name = names::version(version);
         let Some(metadata) = self.get(table, &name).await? else { return Ok(None) };
-        let location = format!("{}/{table}", self.store.url());
+        let location = names::location(self.store.url(), table);
         let url = format!("{location}/{name}");
         let decoded = TableMetadata::decode(version, &metadata);
         let decoded =
             decoded.map_err(|fault| ErrorKind::ServerError.with(format!("{url} {fault}")))?;
         // This is right if the catalog has mounted the writer's folder at another path.
-        if decoded.location != location {
+        if !names::is_same_place(&decoded.location, &location) {
             self.warn(format!(
                 "engines will read the table {table} from {}, and not from {location}; if it was moved or copied, run `ottla lake {table}` with this --to",
                 decoded.location.escape_debug()

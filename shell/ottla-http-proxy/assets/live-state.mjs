@@ -23,7 +23,7 @@ const MODULE_URL = import.meta.url
 export class LiveState {
   /** The maps are current only while this is `live`. Until then they keep their last values. @type {Status} */
   status = 'connecting'
-  /** Why the status is not `live`, if that is known. */
+  /** Why the status is not `live`, if that is known, or which records the filter cannot judge. */
   problem = ''
   /** @type {Map<string, TopicState>} */
   #topics
@@ -108,7 +108,10 @@ export class LiveState {
       const body = await response.json().catch(() => undefined)
       throw new Error(body?.message ?? `got status ${response.status} in place of a stream`, { cause: response.status })
     }
-    for (const topic of this.#topics.values()) topic.take('reset')
+    for (const topic of this.#topics.values()) {
+      topic.take('reset')
+      topic.take('unmatched', {})
+    }
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader()
     let rest = ''
     for (let chunk = await reader.read(); !chunk.done && !signal.aborted; chunk = await reader.read()) {
@@ -122,9 +125,10 @@ export class LiveState {
       const pending = [...this.#topics.values()].filter(topic => !topic.isReady)
       if (pending.length === 0) this.#failures = 0
       const delayed = delay.problem()
+      const unjudged = [...this.#topics.values()].map(topic => topic.unjudged()).find(Boolean) ?? ''
       this.#report(
         pending.length > 0 || delayed ? 'loading' : 'live',
-        pending.find(topic => topic.problem)?.problem ?? delayed,
+        pending.find(topic => topic.problem)?.problem ?? (delayed || unjudged),
         hasChanged,
       )
     }
@@ -144,6 +148,8 @@ export class LiveState {
     const data = JSON.parse(field('data: ') ?? '{}')
     if (name === 'failure') throw new Error(data.message)
     if (name === 'uncompacted') throw new Error(`topic "${data.topic}" is not compacted`)
+    // This event names its topic only if the stream has several.
+    if (name === 'unmatched') data.topic ??= this.#topics.keys().next().value
     return this.#topics.get(data.topic)?.take(name, data)
   }
 
@@ -164,6 +170,8 @@ class TopicState {
   problem = ''
   /** The records of a state that is still arriving. @type {Map<string, KeyRecord> | undefined} */
   #arriving
+  /** The numbers of records that the filter could not judge. @type {{ lacking?: number, unfit?: number, first_unfit?: string }} */
+  #unmatched = {}
   #read
 
   /** @param {(record: KeyRecord) => any} read */
@@ -183,6 +191,9 @@ class TopicState {
       this.#arriving = undefined
       this.isReady = name === 'ready'
       this.problem = data.message ?? ''
+    } else if (name === 'unmatched') {
+      this.#unmatched = data
+      return false
     } else if (name === 'gone') {
       ;(this.#arriving ?? this.values).delete(textOf(data))
     } else if (name === 'message') {
@@ -191,6 +202,13 @@ class TopicState {
       else this.#set(textOf(data), data)
     }
     return !this.#arriving
+  }
+
+  /** A field that some records lack may be optional, so that counts only while nothing matches. */
+  unjudged() {
+    const { lacking, unfit, first_unfit } = this.#unmatched
+    if (unfit) return `the filter fails for ${unfit} records, which are left out; the first is at ${first_unfit}`
+    return lacking && this.values.size === 0 ? `${lacking} records lack a field of the filter` : ''
   }
 
   /** @param {string} key @param {KeyRecord} record */

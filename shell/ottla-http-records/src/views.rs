@@ -17,12 +17,14 @@ pub mod page_token;
 
 mod progress;
 mod subscribers;
+mod key_kind;
 mod topic_view;
 mod registry;
 mod leaders;
 mod key_decoder;
 mod loader;
 
+pub use key_kind::KeyKind;
 use registry::ViewRegistry;
 pub use subscribers::KeySubscription;
 pub use topic_view::{Freshness, TopicView, ViewHandle, ViewRecord};

@@ -132,6 +132,16 @@ async fn ready(call: HttpCall) -> HttpResult<HttpResponse> {
     monitor.check_ready().map_err(|reason| HttpError::new(503, reason))?;
     // Other parameters are ignored, because load balancers add their own.
     let mut parameters = call.head.uri.query().unwrap_or_default().split('&');
+    // Only the first node of a machine gets the default HTTP port. It must not answer for a second one.
+    if let Some(port) =
+        parameters.clone().find_map(|one| one.strip_prefix("listener-port=")?.parse::<u16>().ok())
+        && !call.node()?.gateway.config().listeners.iter().any(|listener| listener.port == port)
+    {
+        let text = format!(
+            "another node answers here than the one on port {port}; give that one its own ottla.http.listen"
+        );
+        return Err(HttpError::new(503, text));
+    }
     match parameters.find_map(|parameter| parameter.strip_prefix("synced=")) {
         Some("true") => monitor.check_synced().map_err(|reason| HttpError::new(503, reason))?,
         Some("false") | None => {}

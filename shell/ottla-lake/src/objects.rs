@@ -21,7 +21,7 @@ pub(crate) struct TableObjects<'a, E: Env> {
 
 impl<E: Env> TableObjects<'_, E> {
     pub(crate) fn location(&self) -> String {
-        format!("{}/{}", self.lake.store.url(), self.topic)
+        ottla_iceberg::names::location(self.lake.store.url(), self.topic)
     }
 
     pub(crate) fn path(&self, name: &str) -> String {

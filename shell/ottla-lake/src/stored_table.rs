@@ -72,7 +72,7 @@ impl<'a, E: Env> StoredTable<'a, E> {
         }
     }
 
-    /// Whether the table was moved or copied here, so that its paths lead to the old place.
+    /// Whether the table was moved or copied here, so that its paths lead to the old place, or its paths lack their scheme.
     pub(crate) fn has_moved(&self) -> bool {
         self.state.metadata.location != self.objects.location()
     }
@@ -88,6 +88,9 @@ impl<'a, E: Env> StoredTable<'a, E> {
             properties,
         })
         .await?;
+        if names::is_same_place(&location, &self.objects.location()) {
+            return self.publish().await;
+        }
         tracing::warn!(
             from = location,
             "the table in {} has been moved, and has its new paths now; it has all rows, but a new snapshot replaces the {snapshots} earlier \

@@ -329,6 +329,15 @@ impl<'a, E: Env> TableWriter<'a, E> {
             files.push(file);
         }
         let empty_columns = encoder.empty_declared_columns();
+        if !self.history.has_checked_columns
+            && self.lake.options.settings.columns.is_some()
+            && let Some(field) = encoder.field_in_other_case(&empty_columns)
+        {
+            return Err(LakeError::Refused(format!(
+                "the records of {topic} have the field {field:?}, but --columns has it in another case, so its column would stay null; \
+                 write the name as the records do"
+            )));
+        }
         let RowEncoder { schema, properties, mut notes, first_error, .. } = encoder;
         let error_rows = properties.error_rows.count - earlier_error_rows;
         if rows > 0

@@ -9,7 +9,7 @@ use ottla_log::data_dir::random_id;
 use ottla_protocol::Uuid;
 use tokio::sync::watch;
 
-/// The ids of this node. They do not change while it runs.
+/// The ids of this node, and a property of its disks. They do not change while it runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeIdentity {
     pub node_id: i32,
@@ -17,16 +17,19 @@ pub struct NodeIdentity {
     pub directory_id: Uuid,
     /// A random id of this process.
     pub incarnation_id: Uuid,
+    /// One of the node's data directories takes `Orders-0` and `orders-0` for one name.
+    pub disks_ignore_case: bool,
 }
 
 impl NodeIdentity {
     /// The ids of a new process on the directory of the metadata log.
-    pub fn new<E: Env>(env: &E, main: &DataDir<E>) -> NodeIdentity {
+    pub fn new<E: Env>(env: &E, main: &DataDir<E>, disks_ignore_case: bool) -> NodeIdentity {
         NodeIdentity {
             node_id: main.node_id(),
             cluster_id: Arc::from(main.cluster_id()),
             directory_id: main.directory_id(),
             incarnation_id: random_id(env),
+            disks_ignore_case,
         }
     }
 }

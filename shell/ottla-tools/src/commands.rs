@@ -34,9 +34,11 @@ pub mod cluster;
 #[cfg(feature = "commands")]
 pub mod cert;
 #[cfg(feature = "commands")]
-pub mod config;
-#[cfg(feature = "commands")]
 pub mod consume;
+#[cfg(feature = "commands")]
+mod loss_guard;
+#[cfg(feature = "commands")]
+pub mod config;
 pub mod endpoint;
 #[cfg(feature = "commands")]
 pub mod group;

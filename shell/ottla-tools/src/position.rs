@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
+use ottla_admin::{CommandResult, Failure};
 use ottla_client::admin::OffsetGoal;
 use ottla_client::{Admin, Isolation, TopicPartition};
 use ottla_env::os::OsEnv;
@@ -48,6 +49,28 @@ impl FromStr for Position {
 }
 
 impl Position {
+    /// Whether this is an offset that [`find`] has lowered to `found`, the end of a partition.
+    pub fn is_beyond(self, found: i64) -> bool {
+        matches!(self, Position::Offset(asked) if asked > found)
+    }
+
+    /// `flag` is the one that chooses partitions.
+    ///
+    /// # Errors
+    /// If this is an offset beyond the end of a partition. It is most likely a time, or was meant for another partition.
+    pub fn refuse_beyond(
+        self,
+        found: &BTreeMap<TopicPartition, i64>,
+        flag: &str,
+    ) -> CommandResult<()> {
+        match found.iter().find(|(_, offset)| self.is_beyond(**offset)) {
+            Some((partition, end)) => Err(Failure::Input(format!(
+                "{partition} ends at offset {end}, before this one: write `end`, begin a time with @, or choose partitions with {flag}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// This position in each of the partitions.
     pub fn goals(
         self,
@@ -94,7 +117,9 @@ fn time_position(text: &str) -> Result<Position, String> {
                 "as milliseconds since 1970, {number} is {when}. Name its unit: @{number}s or @{number}ms"
             ));
         }
-        Err(_) if text.ends_with('s') => units::millis(text).ok().map(ms),
+        Err(_) if text.ends_with('s') => {
+            units::millis(text).ok().map(ms).filter(|ms| *ms < USUAL_MS.end)
+        }
         Err(_) => timestamp_ms(text),
     };
     time.map(Position::Time).ok_or_else(|| {

@@ -18,7 +18,7 @@ pub enum JobOutcome {
     Release(String),
     /// A request has failed, and the worker must find out whether the record or the service is at fault.
     Failed(ServiceFailure),
-    /// No job can succeed. The worker releases the record and stops, so that it does not use up the deliveries of all records.
+    /// No job can succeed. The worker gives the record back and stops.
     Fatal {
         cause: String,
         failure: Failure,

@@ -12,6 +12,7 @@ use ottla_client::web::{ConnectionPool, RequestFailure, WebAddress};
 use ottla_env::Env as _;
 use ottla_env::os::{OsEnv, read_input};
 use ottla_tls::{ClientTls, STORE_BYTES_MAX, TlsSettings};
+use sha2::{Digest, Sha256};
 
 use crate::forwarding::ForwardedHeaders;
 use crate::outcome::{JobOutcome, ServiceFailureKind};
@@ -22,6 +23,7 @@ pub struct Receiver {
     env: OsEnv,
     /// Scheme, host and port. Messages show no more, because many services put a secret into the path or the query.
     origin: String,
+    url_hash: String,
     target: Uri,
     method: Method,
     headers: HeaderMap,
@@ -52,6 +54,11 @@ pub struct RequestBody {
 }
 
 impl Receiver {
+    /// Identifies the URL without showing a secret in it.
+    pub fn url_hash(&self) -> &str {
+        &self.url_hash
+    }
+
     /// Checks the options and reads their files. It opens no connection. `warn` is told if a secret is too short.
     pub fn new(env: OsEnv, options: &ReceiverOptions, warn: fn(&str)) -> CommandResult<Receiver> {
         let invalid_url = || Failure::Input(URL_FORM.to_owned());
@@ -75,7 +82,9 @@ impl Receiver {
                 return Err(Failure::Input("--ca-file needs a URL with https".to_owned()));
             }
         };
+        let url = format!("{}{}", address.origin(), address.target);
         Ok(Receiver {
+            url_hash: Sha256::digest(url)[..16].iter().map(|byte| format!("{byte:02x}")).collect(),
             origin: address.origin(),
             target: address.target.parse().map_err(|_| invalid_url())?,
             method: Method::from_bytes(options.method.to_ascii_uppercase().as_bytes())

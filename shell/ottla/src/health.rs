@@ -24,7 +24,10 @@ pub(crate) fn run(flags: &HealthFlags) -> Exit {
 }
 
 fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
-    let address = flags.address.clone().map_or_else(|| configured(flags), Ok)?;
+    let (address, listener_port) = match &flags.address {
+        Some(address) => (address.clone(), None),
+        None => configured(flags)?,
+    };
     let plain = http_addresses(&address).into_iter().flatten().find(|one| !one.has_tls);
     let HttpAddress { host, port, .. } = plain.ok_or_else(|| {
         (
@@ -38,6 +41,9 @@ fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
         HealthFlags { synced: true, .. } => ("/readyz?synced=true", "ready"),
         _ => ("/readyz", "ready"),
     };
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let path = &listener_port
+        .map_or(path.to_owned(), |port| format!("{path}{separator}listener-port={port}"));
     let limit = flags.timeout;
     let asked = os::run(Some(1), async |env| {
         env.timeout(limit, ottla_http::probe(&env, &host, port, path)).await
@@ -58,8 +64,16 @@ fn ask(flags: &HealthFlags) -> Result<String, (Exit, String)> {
     }
 }
 
-fn configured(flags: &HealthFlags) -> Result<String, (Exit, String)> {
+/// The node's HTTP address. If that is the default, which another node may have taken, also a port by which the node is known.
+fn configured(flags: &HealthFlags) -> Result<(String, Option<u16>), (Exit, String)> {
     let sources = ServerFlags { config: flags.config.clone(), ..ServerFlags::default() };
     let loaded = loading::load(&sources).map_err(|errors| (Exit::Failed, errors.join("\n")))?;
-    Ok(resolve::broker_text(&loaded.layers, KEY).unwrap_or_default())
+    let is_doubtful = flags.config.is_some() && loaded.layers.fixed(KEY).is_none();
+    let port = match loaded.layers.fixed("listeners") {
+        Some(listeners) if is_doubtful => {
+            listeners.value.rsplit(':').next().and_then(|port| port.trim().parse().ok())
+        }
+        _ => None,
+    };
+    Ok((resolve::broker_text(&loaded.layers, KEY).unwrap_or_default(), port))
 }

@@ -112,6 +112,9 @@ keys! {
         ttl_ms: i64 = "0", at_least(0), "ottla.share.ttl.ms", ClusterWide, Medium internal;
         /// Name of a header with the time at which a record goes to the dead letters: ISO 8601, or a number since 1970.
         ttl_header: String = "", Check::Any, "ottla.share.ttl.header", ClusterWide, Medium internal;
+        /// Hashes of URLs, which `ottla queue push` stores. Without `-g`, it refuses any URL but that of the first.
+        push_url_hashes: Vec<String> = "", Check::Any, "ottla.share.push.url.hashes",
+            ClusterWide, Medium internal;
         /// Whether a dead letter has the key, the value and the headers of its record.
         dead_letters_keep_headers: bool = "false", Check::Any,
             "ottla.share.dead.letters.keep.headers", ClusterWide, Medium internal;

@@ -1,5 +1,6 @@
 //! Committed offsets: commit, fetch, delete, expire. These functions change state only through records.
 
+pub(crate) mod replaced_topics;
 pub(crate) mod commit;
 pub(crate) mod delete;
 pub(crate) mod expire;

@@ -244,6 +244,7 @@ impl GroupShard {
         if groups.live.get(&request.group_id).is_some_and(assigns) {
             groups.save(&request.group_id);
             step.decision.undo.after_undo = Some(AfterUndo::Rebalance(request.group_id.clone()));
+            offsets::replaced_topics::note_assignment(groups, &request.group_id);
         }
         match groups.live.get_mut(&request.group_id) {
             Some(group) => group.sync(step, token, request),

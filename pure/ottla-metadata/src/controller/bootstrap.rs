@@ -20,7 +20,8 @@ pub(super) fn handle(
     formatted: Vec<MetadataRecord>,
 ) -> ControllerDecision {
     if !image.features.is_empty() {
-        return ControllerDecision::answer(ControllerReply::Done);
+        let records = min_isr::raise(image, soft, image.configs.unmet_min_isr(&soft.config));
+        return ControllerDecision { records, reply: ControllerReply::Done };
     }
     let (levels, others): (Vec<_>, Vec<_>) =
         formatted.into_iter().partition(|r| matches!(r, MetadataRecord::FeatureLevel(_)));

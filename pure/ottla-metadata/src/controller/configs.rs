@@ -16,6 +16,7 @@ use super::refusal::Refusal;
 use super::{
     ControllerDecision, ControllerReply, ControllerSoftState, cordon, internal_topics, min_isr,
 };
+use crate::image::MIN_INSYNC_REPLICAS;
 use crate::image::{ConfigResource, MetadataImage, Overrides, ResourceType};
 use crate::record::MetadataRecord;
 
@@ -159,7 +160,13 @@ fn decide(
     if resource.resource_type == ResourceType::Topic {
         internal_topics::check_cleanup(&resource.name, current, &next)?;
     }
-    Ok(difference(&resource, current, &next, asked))
+    let mut known = Overrides::clone(current);
+    // A user who stores the value that the controller has chosen makes it her own, and that takes a record.
+    let is_named = alterations.iter().any(|one| one.name == MIN_INSYNC_REPLICAS);
+    if is_named && resource.is_all_brokers() && image.configs.is_min_isr_automatic {
+        known.insert(MIN_INSYNC_REPLICAS.to_owned(), String::new());
+    }
+    Ok(difference(&resource, &known, &next, asked))
 }
 
 /// Rejects keys that are named twice or have no value. Like Kafka's broker, checks this before anything else.

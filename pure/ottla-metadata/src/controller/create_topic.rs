@@ -87,7 +87,7 @@ fn validate_case(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
         image.topics.iter().map(|topic| &*topic.name).chain([topic_name::CLUSTER_METADATA]);
     let Some(other) = names.find(|other| other.eq_ignore_ascii_case(name)) else { return Ok(()) };
     let message = format!(
-        "Topic '{name}' collides with existing topic: {other}. The disks of this system ignore case; choose another name."
+        "Topic '{name}' collides with existing topic: {other}. Disks of this cluster ignore case; choose another name."
     );
     Err(Refusal::new(ErrorCode::InvalidTopicException, message))
 }

@@ -5,17 +5,17 @@
 use std::sync::Arc;
 
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, PartitionChangeRecord};
+use ottla_protocol::private_fields::StoredByController;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::leaders::RulesByTopic;
 use super::refusal::Refusal;
 use super::{ControllerSoftState, RECORDS_MAX};
 use crate::image::{
-    ConfigResource, MetadataImage, Overrides, PartitionRegistration, ResourceType, TopicImage,
+    ConfigResource, MIN_INSYNC_REPLICAS, MetadataImage, Overrides, PartitionRegistration,
+    ResourceType, TopicImage,
 };
 use crate::record::MetadataRecord;
-
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Records that delete `min.insync.replicas` from all single brokers, and set a cluster-wide value if there is none. They are
 /// written before eligible leader replicas are enabled.
@@ -23,17 +23,9 @@ pub(super) fn set_for_whole_cluster(
     image: &MetadataImage,
     soft: &ControllerSoftState,
 ) -> Vec<MetadataRecord> {
-    let set = |name: &str, value: Option<Str>| ConfigRecord {
-        resource_type: ResourceType::Broker.code(),
-        resource_name: Str::copy_from(name),
-        name: MIN_INSYNC_REPLICAS.into(),
-        value,
-        ..Default::default()
-    };
     let mut records = Vec::new();
     if !image.configs.all_brokers().contains_key(MIN_INSYNC_REPLICAS) {
-        let value = soft.config.topic_defaults.min_insync_replicas.to_string();
-        records.push(set("", Some(Str::from(value))).into());
+        records.push(automatic(soft.config.topic_defaults.min_insync_replicas));
     }
     let own = image.configs.iter().filter(|(resource, settings)| {
         resource.resource_type == ResourceType::Broker
@@ -42,6 +34,36 @@ pub(super) fn set_for_whole_cluster(
     });
     records.extend(own.map(|(resource, _)| set(&resource.name, None).into()));
     records
+}
+
+/// Raises a value that the controller has stored by itself to the one in a controller's file. Otherwise a setting that is added to
+/// the files after the first start would have no effect. A value that a user has stored stays.
+pub(super) fn raise(
+    image: &MetadataImage,
+    soft: &ControllerSoftState,
+    wanted: Option<i32>,
+) -> Vec<MetadataRecord> {
+    let configs = &image.configs;
+    let raised =
+        wanted.filter(|wanted| configs.is_min_isr_automatic && configs.is_min_isr_below(*wanted));
+    let mut records = Vec::from_iter(raised.map(automatic));
+    forget_eligible(image, soft, &mut records);
+    records
+}
+
+fn automatic(value: i32) -> MetadataRecord {
+    let unknown_tagged_fields = vec![StoredByController::field()];
+    ConfigRecord { unknown_tagged_fields, ..set("", Some(value.to_string().into())) }.into()
+}
+
+fn set(broker: &str, value: Option<Str>) -> ConfigRecord {
+    ConfigRecord {
+        resource_type: ResourceType::Broker.code(),
+        resource_name: Str::copy_from(broker),
+        name: MIN_INSYNC_REPLICAS.into(),
+        value,
+        ..Default::default()
+    }
 }
 
 /// Checks a change of the resource's settings while eligible leader replicas are enabled.

@@ -32,7 +32,7 @@ pub struct ControllerSoftState {
     pub wall_ms: Option<i64>,
     /// Brokers whose heartbeats arrive on a connection that is still open, each with its broker epoch.
     pub connected: BTreeMap<i32, i64>,
-    /// The file systems may be case-insensitive, so that `Orders-0` and `orders-0` are the same directory.
+    /// The file system of this node or of a broker is case-insensitive, so that `Orders-0` and `orders-0` are the same directory.
     pub disks_ignore_case: bool,
     pub(super) entropy: Entropy,
     pub(super) sessions: BrokerSessions,

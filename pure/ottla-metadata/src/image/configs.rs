@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_config::BrokerConfig;
 use ottla_protocol::messages::ConfigRecord;
+use ottla_protocol::private_fields::StoredByController;
 
 use super::ReplayError;
 use crate::shared_map::SharedMap;
@@ -41,6 +43,10 @@ pub struct ConfigResource {
 }
 
 impl ConfigResource {
+    pub fn is_all_brokers(&self) -> bool {
+        self.resource_type == ResourceType::Broker && self.name.is_empty()
+    }
+
     pub fn topic(name: &str) -> Self {
         Self { resource_type: ResourceType::Topic, name: name.to_owned() }
     }
@@ -68,7 +74,12 @@ pub struct Configs {
     by_resource: SharedMap<ConfigResource, Arc<Overrides>>,
     /// Returned for a resource without settings, so that a lookup allocates nothing.
     none: Arc<Overrides>,
+    /// The cluster's `min.insync.replicas` was stored by the controller, and by no user.
+    pub is_min_isr_automatic: bool,
 }
+
+/// The key whose value for the whole cluster the controller stores by itself.
+pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 impl Configs {
     /// Settings of a resource. Empty if it has none.
@@ -105,6 +116,9 @@ impl Configs {
         let resource_type = ResourceType::from_code(record.resource_type)
             .ok_or(ReplayError::UnknownResourceType(record.resource_type))?;
         let resource = ConfigResource { resource_type, name: record.resource_name.to_string() };
+        if resource.is_all_brokers() && record.name == *MIN_INSYNC_REPLICAS {
+            self.is_min_isr_automatic = StoredByController::is_among(&record.unknown_tagged_fields);
+        }
         match &record.value {
             Some(value) => {
                 let name = record.name.to_string();
@@ -127,6 +141,17 @@ impl Configs {
             }
         }
         Ok(())
+    }
+
+    /// The `min.insync.replicas` in a node's file, if it is above the value that is stored for the cluster, and so has no effect.
+    pub fn unmet_min_isr(&self, config: &BrokerConfig) -> Option<i32> {
+        let wanted = config.layers.fixed(MIN_INSYNC_REPLICAS)?.value.trim().parse().ok()?;
+        self.is_min_isr_below(wanted).then_some(wanted)
+    }
+
+    pub(crate) fn is_min_isr_below(&self, wanted: i32) -> bool {
+        let stored = self.all_brokers().get(MIN_INSYNC_REPLICAS);
+        stored.is_some_and(|text| text.trim().parse().is_ok_and(|stored: i32| stored < wanted))
     }
 
     pub(super) fn remove_resource(&mut self, resource: &ConfigResource) {

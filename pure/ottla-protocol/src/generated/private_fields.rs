@@ -451,6 +451,60 @@ impl FieldContent for SlowBroker {
     }
 }
 
+/// The controller has stored this `min.insync.replicas` of the cluster by itself, so it is nobody's choice, and may be raised.
+#[derive(Debug)]
+pub enum StoredByController {}
+
+impl StoredByController {
+    pub const TAG: u32 = 10065;
+
+    #[inline]
+    pub fn field() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_among(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+}
+
+/// The `min.insync.replicas` in the file of a node that is also a controller, while it is above a value with `StoredByController`.
+#[derive(Debug)]
+pub enum WantedMinInsyncReplicas {}
+
+impl WantedMinInsyncReplicas {
+    pub const TAG: u32 = 10066;
+
+    #[inline]
+    pub fn field(value: i32) -> RawTaggedField {
+        content::field(Self::TAG, &[value])
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<i32> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
+    }
+}
+
+/// A data directory of this broker ignores the case of names, so no two topics may differ only in case.
+#[derive(Debug)]
+pub enum DiskIgnoresCase {}
+
+impl DiskIgnoresCase {
+    pub const TAG: u32 = 10067;
+
+    #[inline]
+    pub fn field() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_among(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+}
+
 /// Each of the follower's last writes has taken half of `ottla.replica.delay.max.ms` or longer (ADR 57).
 #[derive(Debug)]
 pub enum SlowFollowerDisk {}
@@ -919,6 +973,53 @@ impl FieldContent for FailureReason {
         Some(Self {
             reason: FieldContent::take(rest)?,
         })
+    }
+}
+
+/// The released records have not failed: the worker has not tried them, or its service is away. Their delivery does not count.
+#[derive(Debug)]
+pub enum NoFailure {}
+
+impl NoFailure {
+    pub const TAG: u32 = 10002;
+
+    #[inline]
+    pub fn field() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_among(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+}
+
+/// How many of the named share groups have workers without a session at this leader, as workers over HTTP are: they have called
+/// within the last five seconds, or hold records. An answer with this field describes no group.
+#[derive(Debug)]
+pub enum LeasedGroups {}
+
+impl LeasedGroups {
+    pub const TAG: u32 = 10064;
+
+    #[inline]
+    pub fn question() -> RawTaggedField {
+        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    }
+
+    #[inline]
+    pub fn is_asked(fields: &[RawTaggedField]) -> bool {
+        content::find(fields, Self::TAG).is_some()
+    }
+
+    #[inline]
+    pub fn field(value: u64) -> RawTaggedField {
+        content::field(Self::TAG, &[value])
+    }
+
+    #[inline]
+    pub fn among(fields: &[RawTaggedField]) -> Option<u64> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
     }
 }
 

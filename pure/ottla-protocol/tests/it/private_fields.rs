@@ -194,6 +194,7 @@ fn flags_and_questions_are_empty_fields() {
         (FollowsRead::field(), 10_000),
         (JobStamp::empty(), 10_000),
         (FromBeginning::field(), 10_001),
+        (NoFailure::field(), 10_002),
         (SnapshotPart::field(), 10_002),
         (HistoryAnswer::question(), 10_003),
         (HistoryAnswer::empty(), 10_003),

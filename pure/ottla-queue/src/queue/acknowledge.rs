@@ -18,6 +18,8 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
+/// A release with [`AckRange::is_no_failure`]. No request has this number.
+const GIVE_BACK: i8 = -1;
 
 /// A longer reason is cut, because the leader keeps it in memory.
 const REASON_CHARS_MAX: usize = 300;
@@ -31,6 +33,8 @@ pub struct AckRange {
     pub types: Vec<i8>,
     /// Why the records have failed, for their dead letters.
     pub reason: Option<String>,
+    /// The released records have not failed, so their delivery does not count.
+    pub is_no_failure: bool,
 }
 
 impl AckRange {
@@ -60,7 +64,8 @@ impl AckRange {
         let mut next = self.first;
         self.types.chunk_by(|one, other| one == other).map(move |run| {
             let end = if self.types.len() == 1 { self.last + 1 } else { next + run.len() as i64 };
-            (std::mem::replace(&mut next, end)..end, run[0])
+            let kind = if run[0] == RELEASE && self.is_no_failure { GIVE_BACK } else { run[0] };
+            (std::mem::replace(&mut next, end)..end, kind)
         })
     }
 }
@@ -94,7 +99,7 @@ impl SharedQueue {
                 }
             }
         }
-        let must_wait = held.iter().any(|(_, kind, ..)| *kind != RENEW);
+        let must_wait = held.iter().any(|(_, kind, ..)| !matches!(*kind, RENEW | GIVE_BACK));
         for (span, kind, until_ms, reason) in held {
             self.carry_out(holder, span, kind, until_ms, reason);
         }
@@ -133,6 +138,11 @@ impl SharedQueue {
                     self.lock(offsets, count, holder);
                 }
                 return;
+            }
+            // The stored state is still the one from before this delivery, so nothing is written.
+            GIVE_BACK => {
+                self.totals.released += records;
+                return self.offer(offsets, count - 1);
             }
             REJECT => {
                 self.totals.rejected += records;

@@ -38,7 +38,7 @@ impl SharedQueue {
             scanned: start,
             is_node_full: false,
             ranges_max: RANGES_ASSURED,
-            shortened_until_ms: i64::MIN,
+            unschedulable: BTreeMap::new(),
             order: KeyOrder::default(),
             ahead: DueExcerpts::default(),
             unwritten: Vec::new(),
@@ -85,7 +85,8 @@ impl SharedQueue {
                 SpanState::Archiving => {
                     // The reason why the group gave up on these records is not stored, so infer it from the delivery count.
                     let cause = match count {
-                        0 => DeadLetterCause::TimeToLive,
+                        0 if self.rules.time_to_live.is_on() => DeadLetterCause::TimeToLive,
+                        0 => DeadLetterCause::DueTime,
                         _ if count >= self.rules.delivery_limit => DeadLetterCause::DeliveryLimit,
                         _ => DeadLetterCause::Rejected,
                     };
@@ -149,10 +150,11 @@ impl SharedQueue {
         if rules.reorders() {
             self.in_flight_batches.clear();
         }
-        let rescans = (&old.delay, old.delay_max_ms, old.orders_by_key)
-            != (&rules.delay, rules.delay_max_ms, rules.orders_by_key);
+        let rescans = (&old.delay, old.retention_ms, old.orders_by_key)
+            != (&rules.delay, rules.retention_ms, rules.orders_by_key)
+            || rules.has_dead_letters && !self.unschedulable.is_empty();
         if rescans {
-            self.shortened_until_ms = i64::MIN;
+            self.unschedulable.clear();
             (self.scanned, self.order) = (self.spans.start(), KeyOrder::default());
         } else if old.backoff == rules.backoff {
             return;

@@ -4,8 +4,10 @@
 use std::ops::Range;
 
 use super::SharedQueue;
+use super::write::IfUnwritten;
+use crate::dead_letters::DeadLetterCause;
 use crate::notices::NoticeKind;
-use crate::reading::{LogReading, RecordFacts};
+use crate::reading::{DueTimeFault, LogReading, RecordFacts};
 use crate::rules::QueueRules;
 use crate::spans::SpanState;
 
@@ -47,15 +49,6 @@ impl SharedQueue {
         let unfinished =
             self.spans.at(record.offset).filter(|span| span.state != SpanState::Finished);
         let Some(span) = unfinished else { return };
-        if record.is_due_unreadable {
-            self.totals.unreadable += 1;
-            self.notices.post(NoticeKind::Unreadable, record.offset, 1);
-        }
-        if record.is_shortened {
-            self.totals.shortened += 1;
-            self.notices.post(NoticeKind::Shortened, record.offset, 1);
-            self.shortened_until_ms = self.shortened_until_ms.max(record.due_ms.unwrap_or(0));
-        }
         if let Some(key) = record.key {
             self.order.add(record.offset, key);
         }
@@ -63,10 +56,34 @@ impl SharedQueue {
             return;
         }
         if let Some(due_ms) = record.due_ms.filter(|due_ms| *due_ms > self.now.wall_ms) {
+            if let Some(fault) = record.due_fault {
+                let reason = self.count_due_fault(fault);
+                if self.rules.has_dead_letters {
+                    let cause = DeadLetterCause::DueTime;
+                    let reason = Some(reason.into());
+                    return self.give_up(offsets, span.count, cause, reason, IfUnwritten::Repeat);
+                }
+                self.notices.post(NoticeKind::Unschedulable, record.offset, 1);
+                self.unschedulable.insert(record.offset, due_ms);
+            }
             let due_ms = due_ms.saturating_add((-due_ms).rem_euclid(DUE_STEP_MS));
             self.spans.set(offsets, span.count, SpanState::Delayed { due_ms });
         } else if !self.order.blocked(offsets.clone()).is_empty() {
             self.spans.set(offsets, span.count, SpanState::Blocked);
+        }
+    }
+
+    /// Counts the fault for the metrics, and returns its text for a dead letter.
+    fn count_due_fault(&mut self, fault: DueTimeFault) -> &'static str {
+        match fault {
+            DueTimeFault::Unreadable => {
+                self.totals.unreadable += 1;
+                "the due time is unreadable: write ISO 8601, or a number since 1970"
+            }
+            DueTimeFault::BeyondRetention => {
+                self.totals.beyond_retention += 1;
+                "the due time is beyond the topic's retention: raise its retention.ms"
+            }
         }
     }
 }

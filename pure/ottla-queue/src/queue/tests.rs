@@ -196,7 +196,8 @@ impl TestQueue {
         last: i64,
         kind: i8,
     ) -> Result<bool, ErrorCode> {
-        let ranges = [AckRange { first, last, types: vec![kind], reason: None }];
+        let ranges =
+            [AckRange { first, last, types: vec![kind], reason: None, is_no_failure: false }];
         self.queue.acknowledge(holder, &ranges).map_err(|refusal| refusal.code)
     }
 

@@ -1,11 +1,12 @@
 //! Decides whether one Avro schema reads the data of another, by the specification's "Schema Resolution".
 //!
-//! Logical types play no part, as in Java's checker.
+//! Unlike in Java's checker, two logical types must give a number the same meaning.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::model::{AvroField, AvroSchema, AvroShape, AvroType, split_name};
+use crate::calendar::TimeKind;
 use crate::incompatibility::{Incompatibility, Rule};
 use crate::limits::{MAX_COMPARISON_DEPTH, MAX_COMPARISON_STEPS, MAX_INCOMPATIBILITIES};
 
@@ -100,6 +101,9 @@ impl<'a> AvroResolution<'a> {
                     writer.label()
                 ),
             ),
+            _ if let Some(difference) = changed_unit(reader, writer) => {
+                self.refuse(&UNIT_MISMATCH, difference)
+            }
             (AvroShape::Array(ours), AvroShape::Array(theirs))
             | (AvroShape::Map(ours), AvroShape::Map(theirs)) => {
                 self.below("[]", |this| this.reads(*ours, *theirs))
@@ -236,10 +240,32 @@ fn names_match(reader: &AvroType, writer: &AvroType) -> bool {
     split_name(&ours.full).1 == split_name(&theirs.full).1 || ours.aliases.contains(&theirs.full)
 }
 
+/// Says how the reader would misread the writer's numbers. A higher precision is harmless, and so is a logical type on one side only.
+fn changed_unit(reader: &AvroType, writer: &AvroType) -> Option<String> {
+    if let Some((ours, theirs)) = reader.decimal.zip(writer.decimal) {
+        return (ours.scale != theirs.scale || ours.precision < theirs.precision).then(|| {
+            format!(
+                "the reader's decimal has precision {} and scale {}, the writer's {} and {}",
+                ours.precision, ours.scale, theirs.precision, theirs.scale
+            )
+        });
+    }
+    let (ours, theirs) = reader.time.zip(writer.time)?;
+    let is_of_day = |kind| kind == TimeKind::TimeOfDay;
+    (ours.unit_nanos != theirs.unit_nanos || is_of_day(ours.kind) != is_of_day(theirs.kind)).then(
+        || "the reader's logical type counts time in another unit than the writer's".to_owned(),
+    )
+}
+
 const TYPE_MISMATCH: Rule = Rule {
     name: "TYPE_MISMATCH",
     for_new_reader: "Keep the type, widen it (int, long, float, double), or use a union that includes the old type",
     for_new_writer: "Keep the type, and add a new field for the new type",
+};
+const UNIT_MISMATCH: Rule = Rule {
+    name: "TYPE_MISMATCH",
+    for_new_reader: "Keep the logical type as it was, and add a new field for the new one",
+    for_new_writer: "Keep the logical type as it was, and add a new field for the new one",
 };
 const NAME_MISMATCH: Rule = Rule {
     name: "NAME_MISMATCH",

@@ -8,6 +8,7 @@ use ottla_trees::{CollectTree, IndirectSort};
 use serde_json::{Map, Number, Value};
 
 use super::rules::order;
+use super::wide;
 use super::writer::whole;
 use crate::error::SchemaError;
 use crate::json_text::Quoted;
@@ -56,7 +57,9 @@ impl KeywordCheck {
             count().map(|limit| Self::Size(kind, limit, refused))
         };
         let bound = |allows, words| {
-            value.is_number().then(|| Self::Bound(value.clone(), allows, words)).ok_or("a number")
+            wide::rounded(value)
+                .map(|_| Self::Bound(value.clone(), allows, words))
+                .ok_or("a number")
         };
         let check = match keyword {
             "type" => Self::Types(
@@ -73,8 +76,8 @@ impl KeywordCheck {
                 bound(Ordering::is_lt, "greater than or equal to the maximum of")?
             }
             "multipleOf" => {
-                let step = value.as_number().filter(|step| step.as_f64() > Some(0.0));
-                Self::MultipleOf(step.ok_or("a number above 0")?.clone())
+                let step = wide::rounded(value).filter(|step| step.as_f64() > Some(0.0));
+                Self::MultipleOf(step.ok_or("a number above 0")?)
             }
             "minLength" | "maxLength" => size(STRING)?,
             "minItems" | "maxItems" => size(ARRAY)?,
@@ -103,10 +106,20 @@ impl KeywordCheck {
                 let own = fingerprint(value);
                 (allowed.contains(&own), own.len() / 8)
             }
-            (Self::Bound(limit, allows, _), Value::Number(_)) => {
+            (Self::Bound(limit, allows, _), _) if bits_of(value) & 1 << 5 != 0 => {
                 (order(value, limit).is_some_and(allows), 0)
             }
             (Self::MultipleOf(step), Value::Number(number)) => (divides(step, number), 8),
+            (Self::MultipleOf(step), _) if let Some(digits) = wide::literal(value) => {
+                let fits = match step.as_u64().map(u128::from) {
+                    Some(step) => {
+                        let digits = digits.chars().filter_map(|digit| digit.to_digit(10));
+                        digits.fold(0, |rest, digit| (rest * 10 + u128::from(digit)) % step) == 0
+                    }
+                    None => wide::rounded(value).is_some_and(|number| divides(step, &number)),
+                };
+                (fits, digits.len())
+            }
             (Self::Size(kind, limit, refused), _) if kind & bits_of(value) != 0 => {
                 let (size, steps) = match value {
                     Value::String(text) => (text.chars().count(), text.len() / 64),
@@ -135,7 +148,7 @@ impl KeywordCheck {
                 let more = if allowed.len() > some.len() { ", ..." } else { "" };
                 format!("the value is not one of {}{more}", some.join(", "))
             }
-            Self::Bound(limit, _, words) => format!("the value is {words} {limit}"),
+            Self::Bound(limit, _, words) => format!("the value is {words} {}", fingerprint(limit)),
             Self::MultipleOf(step) => format!("the value is not a multiple of {step}"),
             Self::Size(kind, limit, refused) => {
                 let parts = match *kind {
@@ -170,7 +183,7 @@ impl KeywordCheck {
 }
 
 pub(super) fn count_of(value: &Value) -> Option<u64> {
-    let count = whole(value.as_number()?).filter(|count| *count >= 0)?;
+    let count = whole(&wide::rounded(value)?).filter(|count| *count >= 0)?;
     Some(count.try_into().unwrap_or(u64::MAX))
 }
 
@@ -194,6 +207,7 @@ fn bits_of(value: &Value) -> u8 {
     match value {
         Value::Null => 1,
         Value::Bool(_) => 1 << 1,
+        Value::String(_) if wide::literal(value).is_some() => 1 << 5 | 1 << 6,
         Value::String(_) => STRING,
         Value::Array(_) => ARRAY,
         Value::Object(_) => OBJECT,
@@ -224,7 +238,7 @@ fn fingerprint(value: &Value) -> String {
                 }
                 text.write_char('}')
             }
-            _ => match value.as_number().and_then(whole) {
+            _ => match wide::digits(value) {
                 Some(number) => write!(text, "{number}"),
                 None => write!(text, "{value}"),
             },

@@ -11,6 +11,7 @@ mod schema;
 mod tree;
 mod validator;
 mod walk;
+mod wide;
 mod writer;
 
 pub(crate) use schema::JsonSchema;

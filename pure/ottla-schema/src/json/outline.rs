@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::keywords::{Subschema, SubschemaKey};
 use super::schema::JsonSchema;
+use super::wide;
 use crate::outline::{EmptyField, FieldKind, FieldOutline};
 
 impl JsonSchema {
@@ -87,6 +88,7 @@ pub(super) fn type_of(value: &Value) -> &str {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
         Value::Number(_) => "number",
+        Value::String(_) if wide::literal(value).is_some() => "integer",
         Value::String(_) => "string",
         Value::Array(_) => "array",
         Value::Object(_) => "object",

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use serde_json::Value;
 
 use super::keywords::Subschema;
+use super::wide;
 use super::writer::{ARRAY, INTEGER, NUMBER, OBJECT, STRING, WrittenValues, whole};
 use crate::incompatibility::Rule;
 
@@ -53,7 +54,11 @@ fn keeps_limit(keyword: &str, limit: &Value, written: &WrittenValues<'_>) -> boo
 }
 
 pub(super) fn order(a: &Value, b: &Value) -> Option<Ordering> {
-    match (whole(a.as_number()?), whole(b.as_number()?)) {
+    if let Some(order) = wide::order(a, b) {
+        return Some(order);
+    }
+    let [a, b] = [wide::rounded(a)?, wide::rounded(b)?];
+    match (whole(&a), whole(&b)) {
         (Some(a), Some(b)) => Some(a.cmp(&b)),
         _ => a.as_f64()?.partial_cmp(&b.as_f64()?),
     }
@@ -64,7 +69,8 @@ fn is_multiple(number: &Value, of: &Value) -> bool {
         return number.is_multiple_of(of);
     }
     // Allow a rounding error, because `multipleOf` values such as 0.1 are not exact in binary.
-    let ratio = number.as_f64().zip(of.as_f64()).map_or(0.5, |(number, of)| number / of);
+    let real = |value| wide::rounded(value)?.as_f64();
+    let ratio = real(number).zip(real(of)).map_or(0.5, |(number, of)| number / of);
     (ratio - ratio.round()).abs() <= ratio * 4.0 * f64::EPSILON
 }
 

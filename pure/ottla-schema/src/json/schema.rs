@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::graph::SchemaGraph;
 use super::keywords::Subschema;
 use super::validator::BoundedValidator;
+use super::wide;
 use crate::error::{PayloadError, SchemaError};
 use crate::json_text::{JsonText, check_counts, syntax_fault};
 use crate::limits::{MAX_CHECK_STEPS, payload_steps};
@@ -25,11 +26,11 @@ impl JsonSchema {
         let canonical = JsonText::parse(text).map_err(|error| not_json(text, &error))?.to_string();
         let mut documents = Vec::new();
         for (name, text) in references {
-            let document = serde_json::from_str(text)
+            let document = wide::parse(text.as_bytes())
                 .map_err(|error| not_json(text, &error).within(format_args!("reference {name}")))?;
             documents.push(((*name).to_owned(), document));
         }
-        let root: Value = serde_json::from_str(text).map_err(|error| not_json(text, &error))?;
+        let root: Value = wide::parse(text.as_bytes()).map_err(|error| not_json(text, &error))?;
         let title = ["title", "$id"].iter().find_map(|key| Some(root[key].as_str()?.to_owned()));
         let graph = SchemaGraph::build(root, documents)?;
         Ok((Self { validator: BoundedValidator::compile(&graph)?, graph, title }, canonical))
@@ -71,7 +72,7 @@ impl JsonSchema {
 
     pub(crate) fn validate(&self, payload: &[u8], steps: &mut usize) -> Result<(), PayloadError> {
         check_counts(payload)?;
-        let value: Value = serde_json::from_slice(payload).map_err(payload_is_not_json)?;
+        let value: Value = wide::parse(payload).map_err(payload_is_not_json)?;
         self.validator.check(&value, steps)
     }
 

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::validator::{ArrayRules, BoundedValidator, InPlaceRule, ObjectRules};
+use super::wide;
 use crate::error::PayloadError;
 use crate::limits::MAX_CHECK_DEPTH;
 use crate::pattern::OutOfSteps;
@@ -85,7 +86,9 @@ impl SchemaWalk<'_> {
             self.spend(steps)?;
             self.require(passes, || check.refusal(value))?;
         }
-        if let (Some(pattern), Value::String(text)) = (node.pattern, value) {
+        if let (Some(pattern), Value::String(text), None) =
+            (node.pattern, value, wide::literal(value))
+        {
             let passes = self.matches(pattern, text)?;
             let source = &self.schema.patterns[pattern].0;
             self.require(passes, || format!("the value does not match \"{source}\""))?;

@@ -7,6 +7,7 @@ use serde_json::{Number, Value};
 
 use super::graph::SchemaGraph;
 use super::keywords::Subschema;
+use super::wide;
 
 /// The set of values that satisfy all of some subschemas of the writer.
 #[derive(Clone)]
@@ -139,6 +140,7 @@ fn kind_of(value: &Value) -> u8 {
     match value {
         Value::Number(number) if whole(number).is_some() => INTEGER,
         Value::Number(_) => NUMBER & !INTEGER,
+        Value::String(_) if wide::literal(value).is_some() => INTEGER,
         Value::String(_) => STRING,
         Value::Array(_) => ARRAY,
         Value::Object(_) => OBJECT,
@@ -158,5 +160,5 @@ pub(super) fn whole(number: &Number) -> Option<i128> {
 
 /// A text that is the same for equal values, such as 1 and 1.0.
 pub(super) fn identity(value: &Value) -> String {
-    value.as_number().and_then(whole).map_or_else(|| value.to_string(), |number| number.to_string())
+    wide::digits(value).unwrap_or_else(|| value.to_string())
 }

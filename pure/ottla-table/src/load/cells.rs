@@ -12,7 +12,7 @@ use crate::json;
 /// The way in which a file writes numbers and dates.
 pub(super) struct CellRules {
     pub(super) decimal: Option<DecimalMark>,
-    /// Whether points may separate thousands, as in `1.234`. Files with semicolons often come from locales with a decimal comma.
+    /// Whether points may separate thousands, as in `1.234`. So they do in locales with a decimal comma, whose files have semicolons or such numbers.
     pub(super) may_group_by_points: bool,
     pub(super) is_comma_separated: bool,
     pub(super) dates: Option<DateOrder>,
@@ -362,4 +362,22 @@ fn is_exact(number: &str) -> bool {
     // A program that prints a double writes up to 17 digits.
     shortest.len() <= EXACT_DIGITS_MAX
         || unsigned.parse().is_ok_and(|double: f64| double.to_string() == shortest)
+}
+
+/// Whether the cell is one of the words that databases, R, pandas or Excel write for a missing value.
+pub(super) fn is_null_word(cell: &str) -> bool {
+    matches!(
+        cell.as_bytes(),
+        b"NULL"
+            | b"null"
+            | br"\N"
+            | b"NA"
+            | b"N/A"
+            | b"#N/A"
+            | b"<NA>"
+            | b"None"
+            | b"NaT"
+            | b"NaN"
+            | b"nan"
+    )
 }

@@ -2,6 +2,7 @@
 
 use ottla_schema::FieldKind;
 
+use super::cells::is_null_word;
 use super::cells::{self, CellRules, InferredCell};
 use super::layout::SampleRow;
 use super::options::ColumnType;
@@ -24,6 +25,8 @@ pub(super) struct SheetColumn {
     has_numbers: bool,
     /// The column is text, but all its cells so far are `t` or `f`.
     may_be_flag: bool,
+    /// The first cell among the first rows that is no number, in a column of numbers.
+    first_misfit: Option<(u64, String)>,
     first_lost_empty: Option<(u64, String)>,
     /// The row number and the text of the first cell that was read as text.
     first_text: Option<(u64, String)>,
@@ -37,7 +40,7 @@ pub(super) struct SheetColumn {
 pub(super) enum CellType {
     /// The type comes from the schema or from the user. A cell of another type is rejected.
     Declared(FieldKind),
-    /// The type was guessed from the first rows. A cell of another type stays text, because earlier rows are already sent.
+    /// The type was guessed from the first rows. A cell of another type stays text, but a column of numbers refuses it.
     Guessed(ColumnType),
     /// The schema has no such field, so the cells must be empty.
     Unknown,
@@ -58,6 +61,7 @@ impl SheetColumn {
             is_free_text: true,
             has_numbers: false,
             may_be_flag: false,
+            first_misfit: None,
             first_lost_empty: None,
             first_text: None,
             first_ambiguous: None,
@@ -114,6 +118,12 @@ impl SheetColumn {
             self.first_ambiguous = first(InferredCell::Ambiguous);
             self.first_text = first(InferredCell::Text);
             self.may_be_flag = cells.iter().all(is_letter);
+        }
+        if guess == ColumnType::Number {
+            self.first_misfit = readings
+                .iter()
+                .find(|one| **one != InferredCell::Number)
+                .and_then(|one| first(*one));
         }
         self.cells = CellType::Guessed(guess);
     }
@@ -189,6 +199,9 @@ impl SheetColumn {
                 return Err(self.refusal("the schema has no such field; --drop leaves the column out, and --rename gives it another name"));
             }
         };
+        if let Some((row, cell)) = &self.first_misfit {
+            return Err(self.misfit(&format!("{cell} in row {row}")));
+        }
         let reading = match guess {
             ColumnType::Text => {
                 // Remember that this text column has numbers, so that the user gets a note about them even if the first rows had
@@ -210,9 +223,8 @@ impl SheetColumn {
                 self.has_numbers = true;
                 return Ok(());
             }
-            InferredCell::Boolean | InferredCell::Date if guess != ColumnType::Number => {
-                return Ok(());
-            }
+            _ if guess == ColumnType::Number => return Err(self.misfit(&quoted(cell))),
+            InferredCell::Boolean | InferredCell::Date => return Ok(()),
             InferredCell::Ambiguous => &mut self.first_ambiguous,
             InferredCell::BadDate => {
                 rules.check_date_order(cell).map_err(|problem| self.refusal(&problem))?;
@@ -226,6 +238,13 @@ impl SheetColumn {
 
     pub(super) fn refusal(&self, problem: &str) -> String {
         format!("column {}: {problem}", quoted(&self.name))
+    }
+
+    fn misfit(&self, cell: &str) -> String {
+        self.refusal(&format!(
+            "{cell} does not fit among its numbers; --null-word names a word that means no value, --text-field keeps all cells as \
+             text, and --type with the type auto lets each cell decide"
+        ))
     }
 
     pub(super) fn type_name(&self) -> &'static str {
@@ -301,24 +320,6 @@ impl ColumnType {
             Self::Json => FieldKind::Nested,
         })
     }
-}
-
-/// Whether the cell is one of the words that databases, R, pandas or Excel write for a missing value.
-fn is_null_word(cell: &str) -> bool {
-    matches!(
-        cell.as_bytes(),
-        b"NULL"
-            | b"null"
-            | br"\N"
-            | b"NA"
-            | b"N/A"
-            | b"#N/A"
-            | b"<NA>"
-            | b"None"
-            | b"NaT"
-            | b"NaN"
-            | b"nan"
-    )
 }
 
 /// Writes a boolean cell. It also accepts `t` and `f`, which PostgreSQL writes.

@@ -1,6 +1,7 @@
 //! Finds the dialect and the header of a CSV file in its first rows.
 
 use super::cells;
+use super::cells::is_null_word;
 use super::options::{CellQuoting, LoadOptions};
 use super::quoted;
 use super::rows::{CsvDialect, CsvRows};
@@ -238,6 +239,27 @@ fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
             quoted(cell)
         ));
     }
+    // A title is as wide as a small table. The next row then has words above columns of numbers, and no number of its own.
+    if let [next, rest @ ..] = &rows[at + 1..]
+        && next.cells != header.cells
+        && !next.filled().any(is_numeric)
+        && next.cells.iter().enumerate().any(|(column, cell)| {
+            let mut below = rest
+                .iter()
+                .filter_map(|row| row.cells.get(column))
+                .filter(|cell| !cell.is_empty())
+                .peekable();
+            cell.contains(char::is_alphabetic)
+                && !is_null_word(cell)
+                && below.peek().is_some()
+                && below.all(|cell| is_numeric(cell))
+        })
+    {
+        return Err(format!(
+            "the header may be row {number} or row {}; name it with --header-row",
+            next.number
+        ));
+    }
     let has_numbers = rows[at + 1..].iter().any(|row| row.filled().any(is_numeric));
     match rows[..at].last() {
         Some(above) if above.filled().count() > 1 && above.number + 1 == number && !has_numbers => {
@@ -275,6 +297,16 @@ fn is_numeric(cell: &str) -> bool {
 }
 
 impl SampleRow {
+    /// Whether a cell is a number with a decimal comma, such as `19,90`.
+    pub(super) fn has_decimal_comma(&self) -> bool {
+        self.filled().any(|cell| {
+            is_numeric(cell)
+                && cell
+                    .split_once(',')
+                    .is_some_and(|(_, rest)| rest.len() != 3 && !rest.contains([',', '.']))
+        })
+    }
+
     fn filled(&self) -> impl Iterator<Item = &str> {
         self.cells.iter().map(|cell| cell.trim()).filter(|cell| !cell.is_empty())
     }

@@ -111,7 +111,9 @@ impl CsvSheet {
             layout::sample(first, has_ended, layout.dialect, layout.header_row, SAMPLE_LINES);
         let rules = CellRules {
             decimal: self.options.decimal,
-            may_group_by_points: layout.dialect.delimiter == b';',
+            may_group_by_points: layout.dialect.delimiter == b';'
+                || layout.dialect.delimiter != b','
+                    && sample.iter().any(layout::SampleRow::has_decimal_comma),
             is_comma_separated: layout.dialect.delimiter == b',',
             dates: self.options.dates,
             utc_offset: self.options.utc_offset.clone(),

@@ -23,7 +23,7 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     let mut findings = node.mirror_findings.get().map_or_else(Vec::new, |mirror| mirror());
     findings.extend(of_backups(node, &image));
     findings.extend(of_tier(node));
-    findings.extend(of_producers(node));
+    findings.extend(of_producers(node).into_iter().chain(of_min_insync_replicas(node, &image)));
     let mut add = |problem: &str, places: &mut dyn Iterator<Item = String>| {
         let finding = |place| NodeFinding { problem: problem.to_owned(), place };
         findings.extend(places.take(FINDINGS_MAX).map(finding));
@@ -116,6 +116,17 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
         &mut delays.iter().map(ToString::to_string),
     );
     findings
+}
+
+/// The operator believes that acks=all waits for more replicas than it does.
+fn of_min_insync_replicas<E: Env>(node: &Node<E>, image: &MetadataImage) -> Option<NodeFinding> {
+    let wanted = image.configs.unmet_min_isr(&node.config.get())?;
+    let problem = "the cluster stores a lower min.insync.replicas than the files of nodes ask for: raise it with `ottla config set \
+                   min.insync.replicas=N`, or correct the files";
+    Some(NodeFinding {
+        problem: problem.to_owned(),
+        place: format!("node {} asks for {wanted}", node.identity.node_id),
+    })
 }
 
 fn of_producers<E: Env>(node: &Node<E>) -> impl Iterator<Item = NodeFinding> {

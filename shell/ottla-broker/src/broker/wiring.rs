@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ottla_env::disk::Disk as _;
 use ottla_env::{Env, Task};
 use ottla_metadata::authorizer::Authorizer;
 use ottla_quorum::RaftDriver;
@@ -46,7 +47,9 @@ pub(super) async fn create_parts<E: Env>(
 ) -> Result<Arc<Node<E>>, StartError> {
     let slots = config.get().listener.max_incremental_fetch_session_cache_slots;
     let sessions = FetchSessions::new(usize::try_from(slots).unwrap_or(0));
-    let identity = NodeIdentity::new(&env, data_dirs.main());
+    let disks_ignore_case =
+        data_dirs.iter().any(|dir| env.disk().ignores_case(&dir.path().join("meta.properties")));
+    let identity = NodeIdentity::new(&env, data_dirs.main(), disks_ignore_case);
     let handles = NodeHandles { env, identity, config, data_dirs, meters: Arc::default() };
     let NodeHandles { env, identity, config, data_dirs, .. } = &handles;
     let control = handles.on_control_plane();

@@ -319,8 +319,30 @@ impl<E: Env, K: CoordinatedTopic> CoordinatorDriver<E, K> {
         self.ask_shard_with_end(live, transaction, command).await.map(|(reply, _)| reply)
     }
 
+    /// Like [`CoordinatorDriver::ask_shard`], for a commit of offsets, which has an error of its own for its size (KAFKA-21583).
+    pub(crate) async fn commit_in_shard(
+        &self,
+        live: &Arc<LiveShardOf<E, K>>,
+        transaction: TransactionRule,
+        command: impl FnOnce(RequestToken) -> CommandOf<K>,
+    ) -> Result<ReplyOf<K>, ErrorCode> {
+        self.send(live, transaction, command).await.map(|(reply, _)| reply)
+    }
+
     /// Like [`CoordinatorDriver::ask_shard`], but also returns the shard's log end offset after the command's records.
     pub(crate) async fn ask_shard_with_end(
+        &self,
+        live: &Arc<LiveShardOf<E, K>>,
+        transaction: TransactionRule,
+        command: impl FnOnce(RequestToken) -> CommandOf<K>,
+    ) -> Result<(ReplyOf<K>, i64), ErrorCode> {
+        match self.send(live, transaction, command).await {
+            Err(live_shard::TOO_LARGE) => Err(ErrorCode::UnknownServerError),
+            answer => answer,
+        }
+    }
+
+    async fn send(
         &self,
         live: &Arc<LiveShardOf<E, K>>,
         transaction: TransactionRule,

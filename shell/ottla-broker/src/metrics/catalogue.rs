@@ -395,8 +395,8 @@ catalogue! {
         QUEUE_REMOVED: Counter[] = "ottla_queue_removed_records_total";
         /// Headers with a time that cannot be read.
         QUEUE_UNREADABLE: Counter[] = "ottla_queue_unreadable_headers_total";
-        /// Delays that were shortened to fit the topic's retention.
-        QUEUE_SHORTENED: Counter[] = "ottla_queue_shortened_delays_total";
+        /// Jobs whose due time is beyond the topic's retention. They wait, or become dead letters.
+        QUEUE_BEYOND_RETENTION: Counter[] = "ottla_queue_shortened_delays_total";
         /// Failed writes of dead letters. Each is tried again.
         DEAD_LETTER_FAILURES: Counter[] = "ottla_queue_dead_letter_failures_total";
     }

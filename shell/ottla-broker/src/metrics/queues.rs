@@ -58,6 +58,6 @@ pub(super) fn write<E: Env>(node: &Node<E>, page: &mut MetricsPage<'_>) {
     });
     page.single(m::QUEUE_REMOVED, totals.removed);
     page.single(m::QUEUE_UNREADABLE, totals.unreadable);
-    page.single(m::QUEUE_SHORTENED, totals.shortened);
+    page.single(m::QUEUE_BEYOND_RETENTION, totals.beyond_retention);
     page.single(m::DEAD_LETTER_FAILURES, node.queues.dead_letter_failures.get());
 }

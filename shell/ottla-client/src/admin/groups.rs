@@ -87,6 +87,7 @@ impl<E: Env> Admin<E> {
                     Error::check(response.error_code, doing, None)
                 });
                 let listed = answered.await?.groups.into_iter();
+                self.client.require_own_node(*broker).await?;
                 found.extend(listed.map(|listed| GroupListing::of(listed, *broker)));
             }
             found.indirect_sort_by(|one, other| one.group.cmp(&other.group));
@@ -272,6 +273,7 @@ impl<E: Env> Admin<E> {
     /// # Errors
     /// The error that the coordinator returns, such as NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
     pub async fn delete_group(&self, group: &Str) -> Result<()> {
+        self.refuse_if_leased(group).await?;
         let request = DeleteGroupsRequest {
             groups_names: vec![group.clone()],
             ..DeleteGroupsRequest::default()

@@ -49,8 +49,10 @@ impl<E: Env> Admin<E> {
         request: &R,
     ) -> Result<R::Response> {
         self.client.look_up_unless_connected(broker).await?;
-        let call =
-            self.client.call(Target::Broker(broker), Lane::default(), request, Duration::ZERO);
+        let call = async {
+            self.client.require_own_node(broker).await?;
+            self.client.call(Target::Broker(broker), Lane::default(), request, Duration::ZERO).await
+        };
         self.client.env().timeout(ANSWER_MAX, call).await.unwrap_or_else(|_| {
             Err(Error::Timeout { doing: format!("asking broker {broker}"), after: ANSWER_MAX })
         })

@@ -12,15 +12,15 @@ use ottla_protocol::messages::delete_share_group_offsets_request::DeleteShareGro
 use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use ottla_protocol::messages::share_group_describe_response::Member;
 use ottla_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeGroupsRequest,
     DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
-use ottla_protocol::private_fields::{FromBeginning, GivenUp};
+use ottla_protocol::private_fields::{FromBeginning, GivenUp, LeasedGroups};
 use ottla_protocol::{Str, Uuid};
 use ottla_trees::{CollectTree, IndirectSort};
 
 use super::{Admin, ConfigChange, GroupListing, Resource};
-use crate::client::CoordinatorKind;
+use crate::client::{CoordinatorKind, Target};
 use crate::error::{Error, Result};
 use crate::offsets;
 use crate::topic_partition::TopicPartition;
@@ -30,6 +30,10 @@ pub const SHARE_BACKOFF_KEY: &str = "ottla.share.retry.backoff.ms";
 /// The initial retry backoff of share groups that Ottla's own consumers create. Without a backoff, a short outage would use up a
 /// record's delivery attempts.
 pub const SHARE_BACKOFF_USUAL: Duration = Duration::from_secs(1);
+
+/// Workers over HTTP count as stopped this long after their last call, unless they hold records.
+#[doc(hidden)]
+pub const LEASE_IDLE_AFTER: Duration = Duration::from_secs(5);
 
 /// A share group in detail.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -273,6 +277,45 @@ impl<E: Env> Admin<E> {
         let joined = joined.await;
         let _or_its_session_expires = beat(-1).await;
         joined
+    }
+
+    /// Fails while workers take jobs of the group over HTTP. They are no members, so the coordinator does not know of them, and
+    /// their next call would create a deleted group again, which would run all finished jobs once more.
+    pub(super) async fn refuse_if_leased(&self, group: &Str) -> Result<()> {
+        compile_once(async move {
+            // Another kind of group has no such offsets, and neither has a cluster without share groups.
+            let Ok(offsets) = self.share_group_offsets(group).await else { return Ok(()) };
+            let topics = Vec::from_iter(offsets.keys().map(|one| one.topic.clone()).collect_set());
+            let request = DescribeGroupsRequest {
+                groups: vec![group.clone()],
+                unknown_tagged_fields: vec![LeasedGroups::question()],
+                ..Default::default()
+            };
+            let cluster = self.client.metadata(Some(&topics)).await?;
+            let leaders =
+                offsets.keys().filter_map(|one| cluster.leader(&one.topic, one.partition));
+            let env = self.client.env();
+            // Workers that have just stopped still count, so wait until they would not.
+            let deadline = env.now() + LEASE_IDLE_AFTER + Duration::from_secs(1);
+            for leader in leaders.map(|(leader, _)| leader).collect_set() {
+                let ask = || self.client.retry(Target::Broker(leader), &request, |_| Ok(()));
+                while LeasedGroups::among(&ask().await?.unknown_tagged_fields) > Some(0) {
+                    if env.now() >= deadline {
+                        let doing = format!("delete group \"{group}\"");
+                        let cause =
+                            "workers take its jobs over HTTP, or still hold some: stop them first";
+                        return Err(Error::answer(
+                            ErrorCode::NonEmptyGroup.code(),
+                            doing,
+                            Some(cause),
+                        ));
+                    }
+                    env.sleep(Duration::from_millis(250)).await;
+                }
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Sets the pause after a record's first failed delivery. Zero means none. Apache Kafka has no such setting.

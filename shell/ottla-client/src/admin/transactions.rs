@@ -89,6 +89,10 @@ impl<E: Env> Admin<E> {
         let only_open = filter.longer_than.is_some() && !filter.any_state;
         for broker in cluster.brokers.keys() {
             let target = Target::Broker(*broker);
+            let mut backoff = self.client.backoff();
+            while let Err(error) = self.client.require_own_node(*broker).await {
+                backoff.wait(error).await?;
+            }
             if needed > 0 && self.client.version::<ListTransactionsRequest>(target).await? < needed
             {
                 let text = format!("broker {broker} does not support this filter of transactions");

@@ -11,9 +11,11 @@
 use std::collections::BTreeSet;
 
 use ottla_env::Env;
+use ottla_env::compile_once;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Client, ClientInner};
+use super::{Lane, Target};
 use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::options::{ClientOptions, host_and_port};
@@ -104,6 +106,25 @@ impl<E: Env> Client<E> {
             }
         }
         Ok(connection)
+    }
+
+    /// Fails if another node answers at a broker's address, as when all names lead to one forwarded port (KIP-1242). Call it before a
+    /// request that each broker answers for itself alone, or the result would have one broker's part several times.
+    pub(crate) async fn require_own_node(&self, broker: i32) -> Result<()> {
+        let cluster = self.cluster();
+        let Some(cluster_id) = cluster.cluster_id.as_ref().filter(|_| cluster.brokers.len() > 1)
+        else {
+            return Ok(());
+        };
+        let connection = self.connection(Target::Broker(broker), Lane::default()).await?;
+        if compile_once(connection.is_other_node(cluster_id, broker)).await? {
+            let address = connection.address();
+            return Err(Error::Invalid(format!(
+                "another node answers at {address}, the address of broker {broker}, so the result would be incomplete: forward a port \
+                 to each broker, or correct its advertised.listeners"
+            )));
+        }
+        Ok(())
     }
 
     /// Notes the cluster id that a node has reported, if the user has named that node's address.

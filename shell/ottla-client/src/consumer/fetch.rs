@@ -85,7 +85,6 @@ impl<E: Env> Consumer<E> {
             min_bytes: self.options.fetch_min_bytes,
             max_wait,
             isolation: self.options.isolation,
-            rack: self.options.rack.clone(),
         };
         let client = self.client.clone();
         let lane = self.fetch_lane;

@@ -203,8 +203,7 @@ async fn find_coordinator<E: Env>(target: &Client<E>, key: String) -> Result<Tar
     Ok(Target::Broker(found.node_id))
 }
 
-/// The key of a share group that names its dead-letter topic.
-pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub use crate::admin::queue_setup::DEAD_LETTER_TOPIC;
 /// A share coordinator stores a write as one record, and rejects more ranges than these.
 const WRITTEN_RANGES_MAX: usize = 40_000;
 const SNAPSHOT: i16 = 0;

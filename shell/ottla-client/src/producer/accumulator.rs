@@ -19,35 +19,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_env::MonoTime;
-use ottla_protocol::records::{BatchBuilder, BatchOptions, NO_PRODUCER_ID};
+use ottla_protocol::records::BatchOptions;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
+use super::batch::{ProducerBatch, wrap};
 use super::sticky::StickyPartitions;
-use super::{Delivered, PendingRecord, ProducerOptions};
+use super::{PendingRecord, ProducerOptions};
 use crate::error::{Error, Result};
 use crate::topic_partition::TopicPartition;
-
-/// Consecutive records of one partition.
-pub(super) struct ProducerBatch {
-    records: Vec<PendingRecord>,
-    size: usize,
-    opened: MonoTime,
-    /// The number of the batch's first record among all that this producer has queued for the partition, from 1. Unlike the
-    /// sequence number, it is not reset by a new producer id.
-    number: u64,
-    /// Set when the batch is first sent. Its bytes do not change after that, unless it is split.
-    pub(super) sequence: Option<i32>,
-    /// The producer id and epoch that the sequence belongs to.
-    producer: Option<(i64, i16)>,
-    bytes: Option<Bytes>,
-    /// The last error, reported if the batch expires.
-    pub(super) last_error: Option<Error>,
-    /// This batch was split from one that may already be in the log. The broker cannot recognise a part as a duplicate, so a
-    /// rejection does not prove that its records are missing.
-    pub(super) is_in_doubt: bool,
-}
 
 #[derive(Default)]
 struct PartitionQueue {
@@ -151,6 +131,10 @@ impl Accumulator {
     /// Marks all batches as parts of transactions.
     pub(super) fn make_transactional(&mut self) {
         self.compression.transactional = true;
+    }
+
+    pub(super) fn is_transactional(&self) -> bool {
+        self.compression.transactional
     }
 
     /// Records why the open transaction cannot be committed.
@@ -334,8 +318,31 @@ impl Accumulator {
         queue.in_flight -= 1;
         queue.retrying = false;
         (batch.sequence, batch.producer, batch.bytes) = (None, None, None);
-        queue.requeued.push_back(batch);
+        let at = queue.requeued.partition_point(|other| other.number < batch.number);
+        queue.requeued.insert(at, batch);
         self.waiting.insert(partition.clone());
+    }
+
+    /// Queues what is left of a rejected batch of `sent_records` as a new batch. Its sequences are used again, unless later batches
+    /// have got the next ones. Those could never follow the shorter batch, so the producer then needs a new id.
+    pub(super) fn requeue_remainder(
+        &mut self,
+        partition: &TopicPartition,
+        batch: ProducerBatch,
+        sent_records: usize,
+    ) {
+        let Some(queue) = self.queues.get_mut(partition) else { return };
+        match batch.sequence.filter(|_| batch.producer == self.producer) {
+            Some(first) if wrap(first, sent_records) == queue.next_sequence => {
+                queue.next_sequence = first
+            }
+            Some(_) => self.needs_new_id = true,
+            None => {}
+        }
+        match batch.len() {
+            0 => self.end(partition, &ProducerBatch { producer: None, ..batch }, false),
+            _ => self.requeue_as_new(partition, batch),
+        }
     }
 
     /// Whether a batch before this one has not been acknowledged yet, so that this one can still be appended. `false`
@@ -469,107 +476,10 @@ impl PartitionQueue {
     }
 }
 
-impl ProducerBatch {
-    fn new(opened: MonoTime, number: u64) -> ProducerBatch {
-        ProducerBatch {
-            records: Vec::new(),
-            size: 0,
-            opened,
-            number,
-            sequence: None,
-            producer: None,
-            bytes: None,
-            last_error: None,
-            is_in_doubt: false,
-        }
-    }
-
-    pub(super) fn can_split(&self) -> bool {
-        self.records.len() > 1
-    }
-
-    /// Takes off the second half of the records, with their sequences.
-    fn split_off(&mut self) -> ProducerBatch {
-        let kept = self.records.len() / 2;
-        let records = self.records.split_off(kept);
-        let size = records.iter().map(|pending| pending.record.size()).sum();
-        self.size = self.size.saturating_sub(size);
-        ProducerBatch {
-            records,
-            size,
-            sequence: self.sequence.map(|sequence| wrap(sequence, kept)),
-            producer: self.producer,
-            is_in_doubt: self.is_in_doubt,
-            ..ProducerBatch::new(self.opened, self.number + kept as u64)
-        }
-    }
-
-    fn encode(&mut self, options: &BatchOptions) {
-        let (producer_id, producer_epoch) = self.producer.unwrap_or((NO_PRODUCER_ID, -1));
-        let base_sequence = self.sequence.unwrap_or(-1);
-        let options =
-            BatchOptions { producer_id, producer_epoch, base_sequence, ..options.clone() };
-        let mut builder = BatchBuilder::new(options);
-        for pending in &self.records {
-            let record = &pending.record;
-            let headers: Vec<(&str, Option<&[u8]>)> =
-                record.headers.iter().map(|(key, value)| (&**key, value.as_deref())).collect();
-            builder.push(
-                pending.timestamp,
-                record.key.as_deref(),
-                record.value.as_deref(),
-                &headers,
-            );
-        }
-        self.bytes = Some(builder.build());
-    }
-
-    /// The encoded batch.
-    pub(super) fn bytes(&self) -> Bytes {
-        self.bytes.clone().unwrap_or_default()
-    }
-
-    /// Whether the delivery timeout has passed.
-    pub(super) fn is_expired(&self, now: MonoTime, limit: Duration) -> bool {
-        now.since(self.opened) >= limit
-    }
-
-    /// Reports the position of every record. `now` is the time of the acknowledgement.
-    pub(super) fn delivered(
-        self,
-        partition: &TopicPartition,
-        base_offset: i64,
-        append_time: i64,
-        now: MonoTime,
-    ) {
-        for (index, pending) in (0..).zip(self.records) {
-            let delivered = Delivered {
-                topic: partition.topic.clone(),
-                partition: partition.partition,
-                offset: if base_offset < 0 { -1 } else { base_offset + index },
-                timestamp: if append_time >= 0 { append_time } else { pending.timestamp },
-            };
-            let _ = pending.result_sender.send(Ok((delivered, now)));
-        }
-    }
-
-    /// Reports the error for every record.
-    pub(super) fn failed(self, error: &Error) {
-        for pending in self.records {
-            let _ = pending.result_sender.send(Err(error.clone()));
-        }
-    }
-}
-
 impl DueBatches {
     fn wake_at(&mut self, at: MonoTime) {
         self.next = Some(self.next.map_or(at, |next| next.min(at)));
     }
-}
-
-/// Adds to a sequence. `i32::MAX` is followed by 0.
-fn wrap(sequence: i32, by: usize) -> i32 {
-    ((i64::from(sequence) + by as i64) & i64::from(i32::MAX)) as i32
 }
 
 #[cfg(test)]

@@ -7,9 +7,10 @@ use ottla_env::Env;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ProduceResponse;
 use ottla_protocol::messages::produce_response::PartitionProduceResponse;
+use ottla_trees::CollectTree;
 
 use super::ProducerShared;
-use super::accumulator::ProducerBatch;
+use super::batch::ProducerBatch;
 use super::leaders::request_leaders;
 use crate::backoff::MARKERS_PAUSE;
 use crate::error::{Error, Result};
@@ -75,6 +76,9 @@ fn answered<E: Env>(
         ErrorCode::MessageTooLarge if batch.can_split() => {
             shared.state.lock().split(partition, batch)
         }
+        _ if !answer.record_errors.is_empty() && !shared.state.lock().is_transactional() => {
+            reject_records(shared, partition, batch, answer)
+        }
         _ => {
             let record_error = answer.record_errors.first();
             let record_error =
@@ -102,6 +106,35 @@ fn answered<E: Env>(
             }
         }
     }
+}
+
+/// Fails only the records that the broker has named, each with its own message. The others may belong to other callers, and are sent
+/// again in their order.
+fn reject_records<E: Env>(
+    shared: &ProducerShared<E>,
+    partition: &TopicPartition,
+    mut batch: ProducerBatch,
+    answer: &PartitionProduceResponse,
+) {
+    let error_with = |message: Option<&str>| {
+        let message = message.or(answer.error_message.as_deref());
+        Error::answer(answer.error_code, format!("send to {partition}"), message)
+    };
+    let named = answer.record_errors.iter();
+    let errors =
+        named.map(|one| (one.batch_index, error_with(one.batch_index_error_message.as_deref())));
+    let records_before = batch.len();
+    batch.fail_records(errors.collect_map());
+    let doubt = batch
+        .last_error
+        .clone()
+        .filter(|one| one.code() != Some(ErrorCode::OutOfOrderSequenceNumber));
+    if batch.len() == records_before || batch.is_in_doubt || doubt.is_some() {
+        // An earlier attempt may be in the log, so sending the others as a new batch could write them twice.
+        return fail(shared, partition, batch, &doubt.unwrap_or_else(|| error_with(None)));
+    }
+    shared.state.lock().requeue_remainder(partition, batch, records_before);
+    shared.wake.notify_one();
 }
 
 fn complete<E: Env>(

@@ -9,7 +9,8 @@ use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use ottla_protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
-use super::accumulator::{DueBatches, ProducerBatch};
+use super::accumulator::DueBatches;
+use super::batch::ProducerBatch;
 use super::leaders::request_leaders;
 use super::{Acks, ProducerShared, outcome};
 use crate::client::Target;

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ShareAcknowledgeResponse;
 use ottla_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
-use ottla_protocol::private_fields::FailureReason;
+use ottla_protocol::private_fields::{FailureReason, NoFailure};
+use ottla_protocol::{ErrorCode, RawTaggedField};
 use ottla_trees::CollectTree;
 
 use super::record::{AckOutcome, LockedRecord, ShareAck, SharePartitionId};
@@ -32,6 +32,7 @@ pub(super) struct QueuedAck {
     /// `None` if the consumer itself acknowledges offsets that the application never saw.
     asked: Option<(TopicPartition, ShareAck)>,
     reason: Option<FailureReason>,
+    is_no_failure: bool,
 }
 
 /// The type of acknowledgement for offsets without a record.
@@ -56,16 +57,35 @@ impl QueuedAck {
     }
 
     pub(super) fn unseen((first, last): (i64, i64), code: i8, lock: u64) -> QueuedAck {
-        QueuedAck { first, last, code, lock, is_apart: false, asked: None, reason: None }
+        QueuedAck {
+            first,
+            last,
+            code,
+            lock,
+            is_apart: false,
+            asked: None,
+            reason: None,
+            is_no_failure: false,
+        }
     }
 
     pub(super) fn with_reason(self, reason: &str) -> QueuedAck {
         QueuedAck { reason: Some(FailureReason { reason: reason.to_owned() }), ..self }
     }
 
+    /// Marks a release, so that the delivery does not count.
+    pub(super) fn without_failure(self) -> QueuedAck {
+        QueuedAck { is_no_failure: true, ..self }
+    }
+
     pub(super) fn outcome(self, result: Result<()>) -> Option<AckOutcome> {
         let (partition, ack) = self.asked?;
         Some(AckOutcome { partition, offset: self.first, ack, result })
+    }
+
+    fn tagged_fields(&self) -> Vec<RawTaggedField> {
+        let reason = self.reason.iter().map(FailureReason::field);
+        reason.chain(self.is_no_failure.then(NoFailure::field)).collect()
     }
 
     fn is_renewal(&self) -> bool {
@@ -110,13 +130,14 @@ impl AckQueue {
         let mut topics: Vec<AcknowledgeTopic> = Vec::new();
         for ((topic_id, index), acks) in &self.0 {
             let runs = acks.chunk_by(|a, b| {
-                a.code == b.code && a.reason == b.reason && a.last.saturating_add(1) == b.first
+                (a.code, &a.reason, a.is_no_failure) == (b.code, &b.reason, b.is_no_failure)
+                    && a.last.saturating_add(1) == b.first
             });
             let batches = runs.map(|run| AcknowledgementBatch {
                 first_offset: run[0].first,
                 last_offset: run[run.len() - 1].last,
                 acknowledge_types: vec![run[0].code],
-                unknown_tagged_fields: run[0].reason.iter().map(FailureReason::field).collect(),
+                unknown_tagged_fields: run[0].tagged_fields(),
             });
             let partition = AcknowledgePartition {
                 partition_index: *index,

@@ -71,7 +71,12 @@ pub(super) fn pick(
         // Acknowledging an offset as a gap is final, so it needs proof that the offset has no record.
         let proven = cursor.position().offset.max(next).min(range.last_offset.saturating_add(1));
         unseen(next, proven - 1, GAP);
-        unseen(proven, range.last_offset, ShareAck::Release as i8);
+        if proven <= range.last_offset {
+            let code = ShareAck::Release as i8;
+            let ack = QueuedAck::unseen((proven, range.last_offset), code, origin.lock);
+            // If the first batch cannot be read, the delivery counts. Otherwise that batch would block its partition for ever.
+            picked.acks.push(if picked.records.is_empty() { ack } else { ack.without_failure() });
+        }
     }
     picked
 }

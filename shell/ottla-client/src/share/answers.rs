@@ -77,7 +77,7 @@ impl<E: Env> ShareConsumer<E> {
             let ack =
                 QueuedAck::unseen((record.offset, record.offset), ShareAck::Release as i8, lock);
             if let Some(session) = self.sessions.get_mut(&broker) {
-                session.acks.push(partition, ack);
+                session.acks.push(partition, ack.without_failure());
             }
         }
     }

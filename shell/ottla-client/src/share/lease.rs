@@ -146,6 +146,16 @@ impl<E: Env> LeaseLine<E> {
         self.send(lease, queue).await
     }
 
+    /// Gives back records that the worker has never seen, so that their delivery does not count. After a failure their locks expire.
+    pub async fn give_back(&self, lease: &ShareLease, records: &[LockedRecord]) {
+        let mut queue = AckQueue::default();
+        for record in records {
+            let ack = QueuedAck::of(record, ShareAck::Release).without_failure();
+            queue.push(record.origin.partition, ack);
+        }
+        self.send(lease, queue).await;
+    }
+
     async fn send(&self, lease: &ShareLease, mut queue: AckQueue) -> Vec<AckOutcome> {
         let mut outcomes = Vec::new();
         while !queue.is_empty() {

@@ -7,6 +7,7 @@ mod copiers;
 mod groups;
 mod lookups;
 mod other_clusters;
+mod rejections;
 mod share;
 mod stuck;
 mod surveys;

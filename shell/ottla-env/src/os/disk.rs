@@ -178,8 +178,10 @@ impl Disk for OsDisk {
         true
     }
 
-    fn may_ignore_case(&self) -> bool {
-        portable::is_on()
+    fn ignores_case(&self, file: &Path) -> bool {
+        file.file_name().is_some_and(|name| {
+            self.try_exists(&file.with_file_name(name.to_ascii_uppercase())).unwrap_or(false)
+        })
     }
 
     fn advice(&self, path: &Path, error: &io::Error) -> Option<String> {

@@ -15,6 +15,7 @@ use ottla_http::error::{HttpError, HttpResult};
 use ottla_http_records::payload::{PayloadFormat, RecordPart};
 use ottla_http_records::schemas::{SchemaChoice, WriterSchema, WriterSchemas};
 use ottla_http_records::topics::{self, FoundTopic};
+use ottla_http_records::views::KeyKind;
 use ottla_http_records::views::{self, Freshness};
 use ottla_schema::framing::KEY_HEADER;
 use ottla_view::{Entry, KeySelection, KeyView};
@@ -83,7 +84,17 @@ impl RequestedKey {
         let view = views::open(call.node()?, &self.topic, Freshness::Fresh).await?;
         // JSON has many spellings of one key, which its schema turns into the same bytes.
         if view.read(|keys, _| keys.entries_for_write(&self.name, self.is_binary).is_empty())? {
-            self.name = self.new_bytes(call).await?.into();
+            match self.new_bytes(call, view.key_kind()).await {
+                // A key that the topic cannot have needs no deletion.
+                Err(error)
+                    if value.is_none()
+                        && error.status.as_u16() == 422
+                        && matches!(view.key_kind(), KeyKind::Numbers(_)) =>
+                {
+                    return Ok(Vec::new());
+                }
+                bytes => self.name = bytes?.into(),
+            }
             self.is_binary = true;
         }
         let now_ms = call.env.wall_ms();
@@ -114,10 +125,14 @@ impl RequestedKey {
         })
     }
 
-    /// A new key is text, unless the topic has a schema for its keys.
-    async fn new_bytes(&self, call: &HttpCall) -> HttpResult<Bytes> {
+    /// A new key is text, unless the topic has a schema for its keys, or numbers as keys. It never changes the name of another key.
+    async fn new_bytes(&self, call: &HttpCall, kind: KeyKind) -> HttpResult<Bytes> {
         let schema = if self.is_binary { None } else { schema_of(call, RecordPart::Key).await? };
-        let Some(schema) = schema else { return Ok(self.name.clone().into()) };
+        let Some(schema) = schema else {
+            let bytes = if self.is_binary { self.name.clone() } else { kind.bytes_of(&self.name)? };
+            return kind.admit(&bytes, false).map(|()| bytes.into());
+        };
+        kind.admit(&self.name, true)?;
         let work = call.work(true)?;
         let mut encoder = RequestEncoder::new(call, &work)?;
         // The text form of a string has no quotes, so `42` can stand for a number or for a string.

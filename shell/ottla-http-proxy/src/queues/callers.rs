@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::callers::HttpCaller;
-use ottla_client::Admin;
-use ottla_client::admin::{ConfigChange, Resource, SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL};
+use ottla_client::admin::queue_setup::QueueSetup;
+use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
 use ottla_client::share::lease::LeaseLine;
+use ottla_client::{Admin, Error};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_http::call::HttpCall;
-use ottla_http::error::HttpResult;
+use ottla_http::error::{HttpError, HttpResult};
 use ottla_http::idle::IdleTable;
 use ottla_http_records::topics::FoundTopic;
 use ottla_protocol::{Str, Uuid};
@@ -32,8 +33,7 @@ const AVOID_TIME: Duration = Duration::from_secs(10);
 /// Whether a share group has state in all partitions of a topic. The lock lets only one request at a time initialize that state.
 pub(super) type InitializedFlag = Arc<tokio::sync::Mutex<bool>>;
 
-/// The number of jobs that fit into a response. A job that is acquired but left out uses up a delivery attempt, so later requests
-/// acquire fewer.
+/// The number of jobs that fit into a response. Later requests acquire no more, because the others would be read in vain.
 pub(super) type JobsPerResponse = Arc<std::sync::atomic::AtomicI32>;
 
 /// Whether the last request for jobs met a value whose schema the registry could not provide.
@@ -119,7 +119,7 @@ impl QueueCallers {
         if !*is_started {
             let admin = Admin::new(call.client()?);
             if admin.share_group_offsets(group).await?.is_empty() {
-                set_usual_settings(call, group).await?;
+                set_usual_settings(call, group, &topic.name).await?;
             }
             admin
                 .start_share_group(group, &topic.name, topic.partitions.unsigned_abs() as usize)
@@ -130,28 +130,19 @@ impl QueueCallers {
     }
 }
 
-/// Gives a new share group a retry back-off and the isolation level `read_committed`, unless it already has these settings.
-///
-/// A worker seldom has the right to change settings. Without these two, its failed jobs would use up their deliveries at
-/// once, and it would run the jobs of aborted transactions. So the node sets them itself. The caller chooses no value,
-/// and may read the group.
-async fn set_usual_settings(call: &HttpCall, group: &Str) -> HttpResult<()> {
-    let node = call.node()?;
-    let image = node.gateway.image();
-    let usual = [
-        (SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL.as_millis().to_string()),
-        ("share.isolation.level", "read_committed".to_owned()),
-    ];
-    let missing =
-        usual.into_iter().filter(|(key, _)| !image.configs.group(group).contains_key(*key));
-    let changes = Vec::from_iter(
-        missing.map(|(key, value)| ConfigChange::Set(Str::from_static(key), value.into())),
-    );
-    if !changes.is_empty() {
-        let admin = Admin::new(node.client(&HttpCaller::node()));
-        admin.alter_configs(&Resource::Group(group.clone()), &changes, false).await?;
+/// Gives a new share group the usual settings of a queue. A worker seldom has the right to change settings, so the node does it. The
+/// caller chooses no value, and may read the group and the topic.
+async fn set_usual_settings(call: &HttpCall, group: &Str, topic: &Str) -> HttpResult<()> {
+    let admin = Admin::new(call.node()?.client(&HttpCaller::node()));
+    match admin.set_up_queue(group, topic, &QueueSetup::usual()).await {
+        Err(Error::Invalid(cause)) => Err(HttpError::new(
+            409,
+            format!(
+                "{cause}; to drop the jobs that fail, run `ottla config set {DEAD_LETTER_TOPIC}= --group {group}`"
+            ),
+        )),
+        set_up => Ok(set_up?),
     }
-    Ok(())
 }
 
 /// Returns the share group's record lock duration in milliseconds, and its delivery count limit.

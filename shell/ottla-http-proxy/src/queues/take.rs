@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use ottla_client::Error;
 use ottla_client::share::lease::{LeaseLine, LeaseTerms, LeasedBatches, LeasedRecords, ShareLease};
-use ottla_client::{Error, ShareAck};
 use ottla_env::os::OsEnv;
 use ottla_env::{Env, MonoTime};
 use ottla_http::answer::{self, HttpResponse, JSON};
@@ -251,7 +251,7 @@ impl JobAcquisition<'_> {
         Ok((leaders, last_error))
     }
 
-    /// Builds the response. Jobs that cannot be sent to the caller are released at once.
+    /// Builds the response. Jobs that cannot be sent to the caller are given back at once.
     async fn answer(
         &self,
         lease: &ShareLease,
@@ -265,10 +265,7 @@ impl JobAcquisition<'_> {
         };
         let written = written.await;
         let left_out = &taken.records[written.as_ref().map_or(0, |(count, _)| *count)..];
-        if !left_out.is_empty() {
-            let acks = left_out.iter().map(|one| (one.partition, one.offset, ShareAck::Release));
-            let _or_their_locks_expire = self.line.acknowledge(lease, &Vec::from_iter(acks)).await;
-        }
+        self.line.give_back(lease, left_out).await;
         written.map(|(_, answer)| answer)
     }
 

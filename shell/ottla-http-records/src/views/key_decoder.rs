@@ -12,31 +12,23 @@ use ottla_http::error::HttpResult;
 use ottla_http::started::StartedNode;
 use ottla_http::work::WorkOwner;
 
+use super::key_kind::KeyKind;
 use crate::finder::{KeySubject, SchemaName};
+use crate::key_text;
 use crate::schemas::RecordSchemas;
 use crate::topics::FoundTopic;
-use crate::{key_text, payload};
 
 /// It outlasts a reload of its view, so that the new load knows the kind of the keys from the start.
 pub(super) struct KeyDecoder<'a> {
     node: &'a StartedNode,
     topic: &'a FoundTopic,
-    kind: KeyKind,
+    pub(super) kind: KeyKind,
     /// Whether an earlier key would get another text form if the kind changed.
     has_ambiguous_key: bool,
     may_skip_registry: bool,
     /// Some of the schemas that keys name, and that the registry has lacked, each with the last kind of subject that would change its key.
     missing: BTreeMap<SchemaName, KeySubject>,
     checked_at: MonoTime,
-}
-
-/// What the keys so far say about their topic. It only ever changes to a later variant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum KeyKind {
-    Unknown,
-    SameSize(usize),
-    Numbers(usize),
-    Mixed,
 }
 
 pub(super) struct DecodedKey {
@@ -71,18 +63,9 @@ impl<'a> KeyDecoder<'a> {
             let Some(key) = &record.key else { continue };
             let is_number =
                 decoded.text.as_ref().is_some_and(|text| key_text::shows_number(key, text));
-            self.kind = match self.kind {
-                _ if decoded.has_own_schema => KeyKind::Mixed,
-                KeyKind::SameSize(size) | KeyKind::Numbers(size) if size != key.len() => {
-                    KeyKind::Mixed
-                }
-                KeyKind::Unknown | KeyKind::SameSize(_)
-                    if is_number && !payload::has_no_control_characters(key) =>
-                {
-                    KeyKind::Numbers(key.len())
-                }
-                KeyKind::Unknown => KeyKind::SameSize(key.len()),
-                kind => kind,
+            self.kind = match decoded.has_own_schema {
+                true => KeyKind::Mixed,
+                false => self.kind.with_key(key, is_number),
             };
             if !is_number {
                 ambiguous.extend(key_text::number_of(key).map(|number| (decoded, number)));

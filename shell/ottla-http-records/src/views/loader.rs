@@ -188,6 +188,7 @@ impl Loader<'_> {
         loop {
             match self.decoder.decode(records).await {
                 Ok(keys) => {
+                    *self.view.key_kind.lock() = self.decoder.kind;
                     return keys.ok_or_else(|| {
                         Interruption::Reload(
                             "its keys are of another kind than the first ones seemed".to_owned(),

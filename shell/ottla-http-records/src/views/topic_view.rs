@@ -23,6 +23,7 @@ use ottla_view::{Entry, KeySelection, KeyView};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
+use super::key_kind::KeyKind;
 use super::progress::ViewProgress;
 use super::subscribers::{KeySubscription, ViewSubscribers};
 use crate::key_text;
@@ -43,6 +44,7 @@ pub struct TopicView {
     /// The number of requests and streams that hold a [`ViewHandle`].
     users: AtomicUsize,
     used_at: Mutex<MonoTime>,
+    pub(super) key_kind: Mutex<KeyKind>,
 }
 
 pub(super) struct ViewState {
@@ -85,6 +87,10 @@ pub struct ViewRecord {
 }
 
 impl TopicView {
+    pub fn key_kind(&self) -> KeyKind {
+        *self.key_kind.lock()
+    }
+
     pub(super) fn new(env: &OsEnv, topic: FoundTopic, memory: HeldMemory) -> TopicView {
         let state = ViewState {
             keys: KeyView::default(),
@@ -104,6 +110,7 @@ impl TopicView {
             progressed: watch::Sender::new(()),
             changed: watch::Sender::new(()),
             subscribers: ViewSubscribers::default(),
+            key_kind: Mutex::default(),
             users: AtomicUsize::new(0),
             used_at: Mutex::new(env.now()),
         }

@@ -12,6 +12,7 @@ use ottla_protocol::{ErrorCode, Str};
 use ottla_trees::CollectTree;
 use serde_json::json;
 
+use super::loss_guard::LossGuard;
 use super::topic::{setting, warn_of_idle_settings};
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
@@ -41,6 +42,8 @@ pub enum RunningConfigCommand {
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
+        guard: LossGuard,
+        #[command(flatten)]
         owner: SettingsOwner,
     },
     /// Take back what `set` has changed.
@@ -50,6 +53,8 @@ pub enum RunningConfigCommand {
         /// Only check whether it would work.
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        guard: LossGuard,
         #[command(flatten)]
         owner: SettingsOwner,
     },
@@ -79,13 +84,19 @@ pub fn run(command: &RunningConfigCommand) -> Exit {
         let resource = owner.resource(&admin).await?;
         match command {
             Get { keys, all, output, .. } => get(&admin, &resource, keys, *all, *output).await,
-            Set { settings, dry_run, .. } => {
+            Set { settings, dry_run, guard, .. } => {
                 let changes = settings.iter().map(|(key, value)| (key, Some(value)));
-                change(&admin, &resource, changes.collect(), *dry_run).await
+                change(&admin, &resource, changes.collect(), *dry_run, guard).await
             }
-            Unset { keys, dry_run, .. } => {
-                change(&admin, &resource, keys.iter().map(|key| (key, None)).collect(), *dry_run)
-                    .await
+            Unset { keys, dry_run, guard, .. } => {
+                change(
+                    &admin,
+                    &resource,
+                    keys.iter().map(|key| (key, None)).collect(),
+                    *dry_run,
+                    guard,
+                )
+                .await
             }
         }
     })
@@ -177,6 +188,7 @@ async fn change(
     resource: &Resource,
     wanted: Vec<(&String, Option<&String>)>,
     dry_run: bool,
+    guard: &LossGuard,
 ) -> CommandResult {
     // Brokers accept any unknown key in their own configuration, and the removal of any key. So a mistyped key would look like a
     // success.
@@ -193,7 +205,11 @@ async fn change(
         Some(value) => ConfigChange::Set(Str::from(*key), Str::from(*value)),
         None => ConfigChange::Delete(Str::from(*key)),
     });
-    if let Err(error) = admin.alter_configs(resource, &Vec::from_iter(changes), dry_run).await {
+    let changes = Vec::from_iter(changes);
+    if let Resource::Topic(topic) = resource {
+        guard.check(admin, topic, &changes, false).await?;
+    }
+    if let Err(error) = admin.alter_configs(resource, &changes, dry_run).await {
         let is_of_brokers = matches!(resource, Resource::Broker(_));
         let is_rejected =
             matches!(error.code(), Some(ErrorCode::InvalidRequest | ErrorCode::InvalidConfig));

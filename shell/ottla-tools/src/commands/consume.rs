@@ -26,10 +26,12 @@ use super::{ClusterFlags, CommandResult, Failure, Format, record_json};
 use crate::exit::Exit;
 use crate::output;
 
+mod assignment;
 mod key_order;
 mod last_offsets;
 mod query;
 
+pub(super) use assignment::{is_at_end, partitions};
 use key_order::KeyOrder;
 use query::{QueryFlags, QueryPass, RecordQuery};
 
@@ -52,7 +54,7 @@ pub struct Consume {
     /// Lets a member of the group assign its partitions, or the cluster (KIP-848).
     #[arg(long, value_enum, default_value_t, requires = "group")]
     protocol: GroupProtocolFlag,
-    /// Stop at the current end of the topics instead of waiting for more records.
+    /// Stop at the current end of the topics instead of waiting for more records. Open transactions before it are awaited.
     #[arg(short, long)]
     exit: bool,
     /// Stop before this place in each partition, written as for --from, or at the current end if that comes first. With a
@@ -144,23 +146,23 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     let partitions = partitions(&client, &topics, &flags.partition)?;
     query.expect_partitions(&partitions);
     let now_ms = client.env().wall_ms();
-    let find = |at| position::find(&admin, &partitions, at, isolation, now_ms);
-    let starts = find(flags.from).await?;
     let times = time_window(flags, now_ms);
     let until = if times.is_some() { Some(Position::End) } else { flags.until };
-    let (ends, hidden_records) =
-        match until.or((flags.exit || query.needs_end()).then_some(Position::End)) {
-            Some(until) => {
-                // This comes first, so that records that arrive in between do not count as hidden.
-                let written =
-                    position::find(&admin, &partitions, until, Isolation::ReadUncommitted, now_ms)
-                        .await?;
-                let ends = find(until).await?;
-                let warning = hidden_records(&ends, &written);
-                (Some(ends), warning)
-            }
-            None => (None, None),
-        };
+    let until = until.or((flags.exit || query.needs_end()).then_some(Position::End));
+    // The last stable offset would hide the records after an open transaction. So the command takes the high watermark as the end, and
+    // its consumer waits for the transactions below it.
+    let find = |at, isolation| position::find(&admin, &partitions, at, isolation, now_ms);
+    let follows_end = flags.from == Position::End && until.is_none();
+    let starts =
+        find(flags.from, if follows_end { isolation } else { Isolation::ReadUncommitted }).await?;
+    // With an end, it is right to read nothing from the partitions that are too short, if others have the offset.
+    if until.is_none() || starts.values().all(|start| flags.from.is_beyond(*start)) {
+        flags.from.refuse_beyond(&starts, "-p")?;
+    }
+    let ends = match until {
+        Some(until) => Some(find(until, Isolation::ReadUncommitted).await?),
+        None => None,
+    };
 
     let protocol = match flags.protocol {
         GroupProtocolFlag::Classic => GroupProtocol::Classic,
@@ -180,13 +182,16 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
         Ok(consumer)
     };
     let is_export = matches!(flags.output, RecordOutput::Csv | RecordOutput::Jsonl);
-    let key_order = (is_export && ends.is_some() && partitions.len() > 1).then(KeyOrder::default);
+    let may_revive =
+        is_export && ends.is_some() && partitions.len() > 1 && !flags.query.last_by_key;
+    let key_order = if may_revive { Some(KeyOrder::new(&admin, &topics).await?) } else { None };
     let mut writing = ConsumeLoop {
         flags,
         admin,
         decoder,
         failure: None,
         written: 0,
+        undecoded: 0,
         ends,
         times,
         key_order,
@@ -194,29 +199,10 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     };
     let exit = writing.run_passes(open, &mut signals).await;
     writing.query.print_notes();
-    if flags.query.last_by_key || flags.num.is_none_or(|limit| writing.written < limit) {
-        hidden_records.inspect(|text| output::eprint_line(text));
+    if matches!(exit, Ok(Exit::Done)) {
+        writing.check_whole()?;
     }
-    writing.key_order.and_then(|keys| keys.warning()).inspect(|text| output::eprint_line(text));
     exit
-}
-
-/// A warning if open transactions end the output before records that were written earlier.
-fn hidden_records(
-    ends: &BTreeMap<TopicPartition, i64>,
-    written: &BTreeMap<TopicPartition, i64>,
-) -> Option<String> {
-    let hidden = ends
-        .iter()
-        .filter_map(|(partition, end)| Some((partition, end, written.get(partition)? - end)));
-    let mut hidden = hidden.filter(|(.., count)| *count > 0);
-    let total: i64 = hidden.clone().map(|(.., count)| count).sum();
-    let (partition, end, _) = hidden.next()?;
-    let others = if hidden.next().is_some() { ", and in other partitions too" } else { "" };
-    Some(format!(
-        "warning: an open transaction ends the output at offset {end} of {partition}{others}, so it lacks up to {total} of the records; \
-         `ottla txn list` shows the transactions"
-    ))
 }
 
 /// Returns the range of timestamps between `--from` and `--until`, if `--until` is a time.
@@ -292,43 +278,6 @@ pub(super) fn reset(from: Position, is_group: bool, now_ms: i64) -> CommandResul
     })
 }
 
-/// The given partitions of each topic, or all partitions if none are given.
-pub(super) fn partitions(
-    client: &Client<OsEnv>,
-    topics: &[Str],
-    asked: &[i32],
-) -> CommandResult<Vec<TopicPartition>> {
-    let cluster = client.cluster();
-    let mut found = Vec::new();
-    for name in topics {
-        let Some(topic) = cluster.topic(name) else { continue };
-        let wanted = topic.partitions.iter().map(|partition| partition.index);
-        let wanted: Vec<i32> = if asked.is_empty() { wanted.collect() } else { asked.to_vec() };
-        for index in wanted {
-            if topic.partition(index).is_none() {
-                let count = topic.partitions.len();
-                let text =
-                    format!("{name} has no partition {index}: it has {count}, counted from 0");
-                return Err(Failure::Input(text));
-            }
-            found.push(TopicPartition::new(name.clone(), index));
-        }
-    }
-    Ok(found)
-}
-
-/// Whether every assigned partition was read to its end.
-pub(super) fn is_at_end(consumer: &Consumer<OsEnv>, ends: &BTreeMap<TopicPartition, i64>) -> bool {
-    let mut assigned = consumer.assignment().peekable();
-    let nothing_yet = assigned.peek().is_none();
-    let reached = |partition: &TopicPartition| {
-        let end = ends.get(partition).copied().unwrap_or(0);
-        consumer.position(partition).is_some_and(|position| position >= end)
-    };
-    // A member without partitions is done as soon as it has joined.
-    if nothing_yet { consumer.membership().1 >= 0 } else { assigned.all(reached) }
-}
-
 /// Whether the consumer has all partitions that the coordinator has assigned to it. If not, it gets them in its next poll.
 fn has_all_assigned(consumer: &Consumer<OsEnv>, group: &GroupDescription) -> bool {
     let (member_id, _) = consumer.membership();
@@ -347,6 +296,8 @@ struct ConsumeLoop<'a> {
     /// because the next member would otherwise wait for this one.
     failure: Option<Failure>,
     written: u64,
+    /// The values that `--decode` has left as they are, although they name a schema.
+    undecoded: u64,
     /// Offset to stop at, for each partition.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// The timestamps of the wanted records.
@@ -422,6 +373,23 @@ impl ConsumeLoop<'_> {
             }
         }
         Ok(Exit::Done)
+    }
+
+    /// Fails if the output is not what the user takes it for. A command without an end only stops, so it promises nothing.
+    fn check_whole(&self) -> CommandResult<()> {
+        if self.ends.is_none() && self.flags.num.is_none() {
+            return Ok(());
+        }
+        if self.undecoded > 0 {
+            let count = self.undecoded;
+            return Err(Failure::Other(format!(
+                "{count} of the values could not be decoded, and are written as they are"
+            )));
+        }
+        if self.ends.is_some() {
+            self.query.check_judged()?;
+        }
+        self.key_order.as_ref().map_or(Ok(()), KeyOrder::check)
     }
 
     /// Whether all requested records are written.
@@ -505,6 +473,8 @@ impl ConsumeLoop<'_> {
             let filter = self.flags.query.filter.as_ref().filter(|_| !prints_decoded);
             parts =
                 decoder.decode(record, filter.map_or([true; 2], |filter| filter.reads())).await?;
+            let is_printed = self.flags.decode && self.query.pass == QueryPass::Output;
+            self.undecoded += u64::from(decoder.take_value_fault().is_some() && is_printed);
         }
         if !self.query.matches(record, &parts)? {
             return Ok(());

@@ -60,6 +60,8 @@ pub(super) struct RecordDecoder {
     schemas: BTreeMap<String, Option<ParsedSchema>>,
     schema_bytes: usize,
     warnings: usize,
+    /// Why the last value that names a schema could not be decoded.
+    value_fault: Option<String>,
 }
 
 /// The maximum number of schemas and unknown ids in the cache.
@@ -88,12 +90,18 @@ impl RecordDecoder {
             is_asked_for,
             schemas: BTreeMap::new(),
             warnings: 0,
+            value_fault: None,
         }
     }
 
     /// Removes the unknown ids from the cache, so that the registry is asked for them again.
     pub(super) fn forget_unknown(&mut self) {
         self.schemas.retain(|_, schema| schema.is_some());
+    }
+
+    /// Why a value since the last call stays as it is, although it names a schema. A key never counts, because it may be a number.
+    pub(super) fn take_value_fault(&mut self) -> Option<String> {
+        self.value_fault.take()
     }
 
     /// Whether [`Self::decode`] could find anything to decode. This check is much cheaper than that call.
@@ -125,6 +133,8 @@ impl RecordDecoder {
             record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
         let Some(framed) = framing::unframe(part, bytes, headers) else { return Ok(None) };
         let mark = match framed.identifier {
+            // No schema has this id, and a small number of 64 bits begins so.
+            SchemaIdentifier::Id(0) => return Ok(None),
             SchemaIdentifier::Id(id) => SchemaIdLocation::Id(id),
             SchemaIdentifier::Guid(guid) => {
                 SchemaIdLocation::Guid(ottla_schema::registry::SchemaGuid(guid).to_string())
@@ -133,13 +143,23 @@ impl RecordDecoder {
         let name = part.name();
         let route = schema_route(&record.topic, part, framed.identifier);
         self.fetch(&route).await?;
-        let Some(Some(schema)) = self.schemas.get(&route) else { return Ok(None) };
+        let is_value = matches!(part, RecordPart::Value);
+        let Some(Some(schema)) = self.schemas.get(&route) else {
+            if is_value {
+                let path = route.split('?').next().unwrap_or_default();
+                self.value_fault = Some(format!("the registry has nothing at {path}"));
+            }
+            return Ok(None);
+        };
         let json = framed
             .split(schema.format())
             .and_then(|(path, payload)| schema.to_typed_json(self.style, &path, payload));
         if let Err(error) = &json {
+            if is_value {
+                self.value_fault = Some(format!("the value does not fit its schema: {error}"));
+            }
             self.warn(&format!(
-                "the {name} at {}/{}@{} stays as it is: {error}",
+                "the {name} at {}/{}@{} cannot be decoded: {error}",
                 record.topic, record.partition, record.offset
             ));
         }
@@ -160,7 +180,7 @@ impl RecordDecoder {
             Err(Failure::NotFound(_)) => {
                 let path = route.split('?').next().unwrap_or_default();
                 self.warn(&format!(
-                    "the registry has nothing at {path}, so such records stay as they are"
+                    "the registry has nothing at {path}, so such records cannot be decoded"
                 ));
                 None
             }

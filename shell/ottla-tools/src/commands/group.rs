@@ -352,9 +352,10 @@ async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
     }
     let goals = flags.to.goals(&partitions, admin.client().env().wall_ms());
     let moves = admin.plan_reset(&group, &goals).await?;
+    let offsets = moves.iter().map(|(partition, one)| (partition.clone(), one.after)).collect_map();
+    flags.to.refuse_beyond(&offsets, "--topic TOPIC:PARTITION")?;
     if !flags.dry_run {
-        let offsets = moves.iter().map(|(partition, one)| (partition.clone(), one.after));
-        admin.set_group_offsets(&group, &offsets.collect_map()).await?;
+        admin.set_group_offsets(&group, &offsets).await?;
     }
     let mut table = table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
     let mut objects = Vec::new();
@@ -366,12 +367,6 @@ async fn seek(admin: &Admin<OsEnv>, flags: &Seek) -> CommandResult {
         );
     }
     output::print(&flags.output.list(&table, objects));
-    let outside = moves.values().filter(|one| one.is_clamped).count();
-    if outside > 0 && matches!(flags.to, Position::Offset(1..)) {
-        output::eprint_line(&format!(
-            "warning: {outside} of the partitions lack this offset and got their nearer end; a time begins with @"
-        ));
-    }
     if flags.dry_run {
         output::eprint_line("nothing was committed: this was a dry run");
     }

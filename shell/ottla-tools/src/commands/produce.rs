@@ -222,9 +222,9 @@ async fn dry_run(env: &OsEnv, flags: &Produce) -> CommandResult {
         timeout: DRY_RUN_WAIT_MAX.min(flags.connection.timeout),
         ..flags.connection.clone()
     };
-    let client = match flags.input.table_format() {
-        Some(_) if flags.encoding.leaves_schema_open() => brief.connect(env.clone()).await.ok(),
-        _ => None,
+    let client = match flags.encoding.leaves_schema_open() {
+        true => brief.connect(env.clone()).await.ok(),
+        false => None,
     };
     let mut input = InputRecords::new(env, client, &topic, flags).await?;
     while input.read().await? {

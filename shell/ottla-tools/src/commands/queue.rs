@@ -5,9 +5,10 @@
 
 use clap::Subcommand;
 use ottla_client::Admin;
+use ottla_client::admin::queue_setup::DEAD_LETTER_TOPIC as DEAD_LETTER_KEY;
 use ottla_client::admin::{ConfigEntry, Resource};
 use ottla_env::os::OsEnv;
-use ottla_protocol::Str;
+use ottla_protocol::{ErrorCode, Str};
 
 use super::{ClusterFlags, CommandResult};
 use crate::exit::Exit;
@@ -15,11 +16,12 @@ use crate::exit::Exit;
 pub(super) mod show;
 mod originals;
 mod current_values;
+mod setup;
 mod redrive;
 mod reset;
 mod start;
-mod setup;
 mod tally;
+mod decoder;
 mod worker;
 mod work;
 mod push;
@@ -35,7 +37,7 @@ pub enum QueueCommand {
     /// Run a command for each record of a topic, with the record on its standard input.
     ///
     /// Exit code 0 accepts the record, 65 rejects it, and any other gives it back for another try, until the
-    /// group gives it up. Start as many workers as you like: they share the records. The command gets OTTLA_QUEUE_GROUP, OTTLA_QUEUE_TOPIC, OTTLA_QUEUE_PARTITION,
+    /// group gives it up. A new group keeps such records as dead letters. Start as many workers as you like: they share the records. The command gets OTTLA_QUEUE_GROUP, OTTLA_QUEUE_TOPIC, OTTLA_QUEUE_PARTITION,
     /// OTTLA_QUEUE_OFFSET and OTTLA_QUEUE_DELIVERY. Ctrl-C waits for running commands; a second one kills them.
     Work(work::WorkFlags),
     /// Post each committed record of a topic to a URL, at least once.
@@ -74,8 +76,13 @@ pub fn run(command: &QueueCommand) -> Exit {
     }
 }
 
-/// The group's key that names the topic for its dead letters.
-const DEAD_LETTER_KEY: &str = "errors.deadletterqueue.topic.name";
+/// Whether a dead-letter topic exists. The node may create it only for the first dead letter.
+async fn exists(admin: &Admin<OsEnv>, topic: &Str) -> CommandResult<bool> {
+    match admin.client().topics(std::slice::from_ref(topic), false).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(false),
+        found => Ok(found.map(|_| true)?),
+    }
+}
 
 /// Returns the settings that are set explicitly for this group, without the defaults.
 async fn own_settings(admin: &Admin<OsEnv>, group: &Str) -> CommandResult<Vec<(Str, Str)>> {
@@ -97,6 +104,7 @@ fn setting(settings: &[(Str, Str)], name: &str) -> Option<Str> {
 }
 
 /// The name of the consumer group whose committed offsets record which dead letters `ottla queue redrive` has sent back.
+/// Ottla never expires the offsets of a group with this suffix.
 fn redrive_group(group: &str) -> Str {
     Str::from(format!("{group}.redrive"))
 }

@@ -71,10 +71,12 @@ impl StallWatch {
         if sum != self.progress.0 || !is_owed {
             self.progress = (sum, now);
         }
-        let cause = || match leaderless.is_empty() {
+        let cause = || {
+            match leaderless.is_empty() {
             true if !is_served => format!("the leader cannot read {}", unreadable.join(", ")),
-            true => "the leaders do not send the remaining records".to_owned(),
+            true => "an open transaction holds back the remaining records (see `ottla txn list`), or the leaders do not send them".to_owned(),
             false => format!("there is no leader for {}", leaderless.join(", ")),
+        }
         };
         let advice = "`ottla cluster health` says why";
         if now - self.progress.1 >= self.limit {

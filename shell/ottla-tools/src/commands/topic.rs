@@ -13,6 +13,7 @@ use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str};
 use serde_json::{Value, json};
 
+use super::loss_guard::LossGuard;
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::{output, units};
@@ -129,6 +130,8 @@ pub struct Alter {
     /// A setting to reset to its default; repeat the flag for more.
     #[arg(long, value_name = "KEY", alias = "delete-config")]
     unset: Vec<String>,
+    #[command(flatten)]
+    guard: LossGuard,
     /// Only check whether it would work.
     #[arg(long)]
     dry_run: bool,
@@ -369,6 +372,9 @@ async fn alter(admin: &Admin<OsEnv>, flags: &Alter) -> CommandResult {
     if changes.is_empty() && flags.partitions.is_none() && flags.replicas.is_none() {
         let text = "nothing to change: add --partitions, --replicas, --config or --unset";
         return Err(Failure::Input(text.to_owned()));
+    }
+    for name in &flags.names {
+        flags.guard.check(admin, &Str::from(name), &changes, flags.partitions.is_some()).await?;
     }
     // Validate all changes with a dry run first, so that a mistake in a later step does not leave the command half done.
     if !flags.dry_run && (flags.names.len() > 1 || flags.replicas.is_some()) {

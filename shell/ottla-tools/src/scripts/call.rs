@@ -1,6 +1,6 @@
 //! One run of a script: its flags, its output and its connection to the cluster.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::io::{self, Write};
 
 use ottla_client::cluster::Broker;
@@ -29,6 +29,7 @@ pub(crate) struct ScriptCall {
     pub(crate) security: ReadSecurity,
     /// The first error from writing to standard output. The script still finishes its changes to the cluster.
     pub(crate) output_error: OnceCell<io::Error>,
+    pub(crate) has_failed: Cell<bool>,
 }
 
 /// Writes a line to standard output.
@@ -38,6 +39,11 @@ macro_rules! say {
 pub(crate) use say;
 
 impl ScriptCall {
+    /// Lets the script go on, and then exit with 1. Kafka's script exits with 0 after such a failure (ADR 20).
+    pub(crate) fn fail_at_end(&self) {
+        self.has_failed.set(true);
+    }
+
     pub(crate) fn line(&self, text: &str) {
         let text = if *IS_TERMINAL { escape_control_multiline(text) } else { text.into() };
         self.write(format!("{text}\n").as_bytes());
@@ -132,7 +138,16 @@ impl ScriptCall {
             return given
                 .map_or_else(|| usage("Missing required argument \"[bootstrap-server]\""), Ok);
         }
-        let address = given.unwrap_or_else(|| local_broker(|name| std::env::var(name).ok()));
+        let variable = |name: &str| std::env::var(name).ok();
+        let named = self.flags.text("zookeeper")?.unwrap_or_default();
+        if given.is_none() && self.flags.any(CHANGING_FLAGS) && !is_local_zookeeper(named, variable)
+        {
+            return usage(format!(
+                "Ottla has no ZooKeeper, and the broker of this machine may not be the one of {named}: name the broker with \
+                 --bootstrap-server or OTTLA_BOOTSTRAP"
+            ));
+        }
+        let address = given.unwrap_or_else(|| local_broker(variable));
         note(&format!(
             "warning: Ottla has no ZooKeeper, so --zookeeper is ignored and the broker at {address} is used. \
              Name another with --bootstrap-server or OTTLA_BOOTSTRAP."
@@ -188,9 +203,33 @@ fn local_broker(variable: impl Fn(&str) -> Option<String>) -> String {
     variable("OTTLA_BOOTSTRAP").unwrap_or_else(|| host_and_port(plainest.unwrap_or(":9092")))
 }
 
+/// The flags with which a script that takes `--zookeeper` changes a cluster.
+const CHANGING_FLAGS: &[&str] =
+    &["create", "alter", "delete", "add", "remove", "execute", "delete-offsets"];
+
+/// Whether this value of `--zookeeper` stands for the broker that [`local_broker`] finds.
+fn is_local_zookeeper(named: &str, variable: impl Fn(&str) -> Option<String>) -> bool {
+    let host =
+        |list: &str| list.split([':', ',', '/']).next().unwrap_or_default().trim().to_owned();
+    let own =
+        ["KAFKA_CFG_ZOOKEEPER_CONNECT", "KAFKA_ZOOKEEPER_CONNECT"].into_iter().find_map(&variable);
+    let own = own.unwrap_or_default() + ",localhost,127.0.0.1";
+    variable("OTTLA_BOOTSTRAP").is_some() || own.split(',').any(|one| host(one) == host(named))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_zookeeper_of_this_machine_or_container_stands_for_the_local_broker() {
+        let own =
+            |name: &str| (name == "KAFKA_ZOOKEEPER_CONNECT").then(|| "a:2181,b:2181/k".to_owned());
+        for (named, is_local) in [("b:2181", true), ("localhost:2181", true), ("prod:2181", false)]
+        {
+            assert_eq!(is_local_zookeeper(named, own), is_local, "{named}");
+        }
+    }
 
     #[test]
     fn the_local_broker_is_found_by_the_variables_of_its_container() {

@@ -89,9 +89,12 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     flags.only_with(&["delete-offsets"], "topic")?;
     match act(call, action).await {
         // Exit with 0, as Kafka's script does. Shell scripts with `set -e` rely on that when they delete a group that may not
-        // exist.
+        // exist. But nothing may go on after a reset that has failed (ADR 20).
         Err(error) if error.is_failure() => {
             say!(call, "\nError: Executing consumer group command failed due to {error}");
+            if call.flags.has("reset-offsets") {
+                call.fail_at_end();
+            }
             Ok(())
         }
         other => other,

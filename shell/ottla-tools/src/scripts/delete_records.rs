@@ -30,7 +30,10 @@ async fn main(call: &ScriptCall) -> ScriptOutcome {
         };
         match deleted.await {
             Ok(start) => say!(call, "partition: {partition}\tlow_watermark: {start}"),
-            Err(error) => say!(call, "partition: {partition}\terror: {error}"),
+            Err(error) => {
+                say!(call, "partition: {partition}\terror: {error}");
+                call.fail_at_end();
+            }
         }
     }
     Ok(())

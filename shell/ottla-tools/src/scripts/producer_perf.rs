@@ -127,6 +127,7 @@ async fn measure(call: &ScriptCall) -> ScriptOutcome {
     if let Some(error) = failure {
         let lost = count - all.latencies_ms.len();
         note(&format!("ERROR {lost} records were not delivered: {}", java::exception(&error)));
+        call.fail_at_end();
     }
     call.line(&all.summary(env.now(), "records"));
     if warmup > 0 {

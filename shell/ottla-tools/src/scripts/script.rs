@@ -69,8 +69,14 @@ impl ClientScript {
                 note(&format!("warning: {key} has no effect: Ottla cannot load Java classes"));
             }
         }
-        let mut call =
-            ScriptCall { env, flags, properties, security, output_error: OnceCell::new() };
+        let mut call = ScriptCall {
+            env,
+            flags,
+            properties,
+            security,
+            output_error: OnceCell::new(),
+            has_failed: Default::default(),
+        };
         if call.flags.has("help") {
             let text = format!("{}: {}\n{}", self.name, self.about, help.concat());
             if self.syntax == FlagSyntax::Jopt {
@@ -91,6 +97,7 @@ impl ClientScript {
         (self.main)(&mut call).await?;
         match call.output_error.get().filter(|error| error.kind() != ErrorKind::BrokenPipe) {
             Some(error) => fail(format!("cannot write to standard output: {error}")),
+            None if call.has_failed.get() => Err(ScriptError::Exit(1)),
             None => Ok(()),
         }
     }

@@ -54,9 +54,12 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
     call.properties.set_from(&call.flags, &[("timeout", "default.api.timeout.ms")])?;
     call.properties.set_default("default.api.timeout.ms", "30000");
     match act(call, action(&call.flags)?).await {
-        // Kafka's script exits with 0 here.
+        // Kafka's script exits with 0 here, also after a reset that has failed (ADR 20).
         Err(error) if error.is_failure() => {
             say!(call, "\nError: Executing share group command failed due to {error}");
+            if call.flags.has("reset-offsets") {
+                call.fail_at_end();
+            }
             Ok(())
         }
         other => other,

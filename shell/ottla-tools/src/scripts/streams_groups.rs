@@ -202,6 +202,7 @@ async fn reset_offsets(
                 call,
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
             );
+            call.fail_at_end();
             continue;
         }
         let partitions = scope(call, admin, group).await?;

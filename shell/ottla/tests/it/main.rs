@@ -9,6 +9,7 @@ mod cluster;
 mod commands;
 mod config;
 mod data_dir;
+mod defaults;
 mod help;
 mod http;
 mod missing;

@@ -33,6 +33,13 @@ fn records_survive_a_kill_and_are_read_from_the_disk_and_from_the_cache() {
 fn topics_that_would_share_a_folder_are_refused() {
     let folder = Folder::new();
     let node = start(&folder);
+    assert_eq!(run(&folder, &node, "topic create Tea").code, Some(0));
+    assert_eq!(run(&folder, &node, "topic create tea").code, Some(0));
+    drop(node);
+    // To the node, this is a disk that ignores case.
+    std::os::unix::fs::symlink("meta.properties", folder.path().join("data/META.PROPERTIES"))
+        .unwrap();
+    let node = start(&folder);
     assert_eq!(run(&folder, &node, "topic create orders").code, Some(0));
     for name in ["Orders", "__Cluster_Metadata"] {
         let refused = run(&folder, &node, &format!("topic create {name}"));

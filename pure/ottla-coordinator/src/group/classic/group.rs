@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::Str;
+use ottla_protocol::Uuid;
 
 use super::member::{ClassicMember, Protocol};
 use super::state::GroupState;
@@ -40,6 +41,8 @@ pub struct ClassicGroup {
     pub(crate) initial_delay: (i32, i32),
     /// `None` if unknown: the protocol type is not `consumer`, or a subscription cannot be read.
     pub(crate) subscribed_topics: Option<BTreeSet<Str>>,
+    /// The ids that the subscribed topics had at the last assignment. They are not stored, so a new coordinator knows none at first.
+    pub(crate) assigned_topic_ids: BTreeMap<Str, Uuid>,
 }
 
 impl ClassicGroup {

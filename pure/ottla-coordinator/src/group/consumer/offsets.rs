@@ -2,8 +2,10 @@
 //! partitions that the member has owned since that epoch, because a commit may be sent while the heartbeat response with the new
 //! epoch is in flight.
 
+use ottla_metadata::image::MetadataImage;
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::Uuid;
 use ottla_protocol::messages::OffsetCommitRequest;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
@@ -17,6 +19,7 @@ impl ConsumerGroup {
     pub(crate) fn check_commit(
         &self,
         version: i16,
+        image: &MetadataImage,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         let asked = request.generation_id_or_member_epoch;
@@ -30,6 +33,10 @@ impl ConsumerGroup {
         let member = self.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
         if member.classic.is_none() && version < MEMBER_EPOCH_VERSION {
             return Err(ErrorCode::UnsupportedVersion);
+        }
+        let held = Vec::from_iter(member.assigned.keys().chain(member.revoking.keys()).copied());
+        if holds_replaced_topic(&held, image, request) {
+            return Err(stale(member));
         }
         if asked == member.epoch {
             return Ok(());
@@ -58,4 +65,18 @@ fn stale(member: &ConsumerMember) -> ErrorCode {
         Some(_) => ErrorCode::IllegalGeneration,
         None => ErrorCode::StaleMemberEpoch,
     }
+}
+
+/// Whether a member that has partitions of the topics `held` commits for a topic that has replaced one of them under the same name.
+/// Its offset would skip records of the new topic. The image may be older than the request.
+fn holds_replaced_topic(
+    held: &[Uuid],
+    image: &MetadataImage,
+    request: &OffsetCommitRequest,
+) -> bool {
+    let mut others = request.topics.iter().filter(|topic| !held.contains(&topic.topic_id));
+    others.any(|topic| {
+        let is_replaced = |id| image.topics.by_id(id).is_none_or(|old| old.name == topic.name);
+        topic.topic_id != Uuid::ZERO && held.iter().copied().any(is_replaced)
+    })
 }

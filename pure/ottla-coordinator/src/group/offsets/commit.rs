@@ -15,6 +15,7 @@ use crate::group::command::{GroupReply, GroupToken};
 use crate::group::committed::{CommittedOffset, LogStartOffsets};
 use crate::group::hard::{Hard, StoredGroup};
 use crate::group::offsets::fetch::is_same_topic;
+use crate::group::offsets::replaced_topics;
 use crate::group::records;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
@@ -117,7 +118,9 @@ fn validate(
 ) -> Result<(), ErrorCode> {
     match hard.groups().get(&request.group_id) {
         Some(StoredGroup::Streams(group)) => return group.check_commit(version, request),
-        Some(StoredGroup::Consumer(group)) => return group.check_commit(version, request),
+        Some(StoredGroup::Consumer(group)) => {
+            return group.check_commit(version, &groups.image, request);
+        }
         Some(StoredGroup::Share(_)) => return Err(ErrorCode::GroupIdNotFound),
         Some(StoredGroup::Classic(_)) | None => {}
     }
@@ -132,6 +135,13 @@ fn validate(
     };
     let instance_id = request.group_instance_id.as_ref();
     group.validate_offset_commit(&request.member_id, instance_id, generation)?;
+    if replaced_topics::is_late(group, request) {
+        // A member that joins a stable group again gets its old generation, whose commits would go on to fail.
+        if group.state() == GroupState::Stable {
+            group.prepare_rebalance(step);
+        }
+        return Err(ErrorCode::IllegalGeneration);
+    }
     if matches!(group.state(), GroupState::Stable | GroupState::PreparingRebalance) {
         group.extend_session(step, &request.member_id);
     }

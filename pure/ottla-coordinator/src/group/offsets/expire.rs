@@ -81,6 +81,9 @@ fn expire_offsets(
     let mut all_expired = !hard.offsets().has_open_transactions(id);
     let Some(topics) = hard.offsets().committed().of_group(id) else { return all_expired };
     let Retention::Since(since_ms) = retention else { return false };
+    if id.ends_with(REDRIVE_SUFFIX) {
+        return all_expired && topics.is_empty();
+    }
     for (topic, partitions) in topics {
         for (index, offset) in partitions {
             let kept = (is_subscribed(topic) && !planted(Plant::OffsetsExpireWhileActive))
@@ -95,6 +98,9 @@ fn expire_offsets(
     }
     all_expired
 }
+
+/// The offsets of such a group say which dead letters `ottla queue redrive` has sent back. If they expired, it would send them again.
+const REDRIVE_SUFFIX: &str = ".redrive";
 
 /// When the offsets of a group may expire.
 enum Retention {

@@ -12,7 +12,9 @@ fn by_header() -> TimeRule {
 }
 
 fn at(ms: i64) -> TestRecord<'static> {
-    (None, Some(ms.to_string()))
+    let seconds = ms / 1000;
+    let clock = format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+    (None, Some(format!("1970-01-01T{clock}.{:03}Z", ms % 1000)))
 }
 
 #[test]
@@ -87,34 +89,68 @@ fn scattered_jobs_come_on_time_and_each_batch_is_read_once_in_ten_seconds() {
 }
 
 #[test]
-fn a_header_wins_over_the_delay_of_the_group_and_an_unreadable_one_is_absent() {
+fn a_header_wins_over_the_delay_of_the_group_and_no_record_is_delivered_early() {
     let delay = TimeRule { after_ms: Some(200), ..by_header() };
     let mut bench =
-        TestQueue::new(QueueRules { delay, delay_max_ms: Some(900), ..Default::default() });
+        TestQueue::new(QueueRules { delay, retention_ms: Some(900), ..Default::default() });
     let packed = BatchOptions { compression: Compression::Zstd, ..Default::default() };
-    bench.produce_as(packed, &[at(i64::MAX), (None, Some("soon".into())), at(100), at(i64::MIN)]);
-    for (pause, offset) in [(0, 3), (100, 2), (100, 1), (700, 0)] {
+    bench.produce_as(packed, &[at(5000), (None, Some("soon".into())), at(100), (None, None)]);
+    assert_eq!(bench.fetch(ANN, 9), []);
+    for (pause, offset) in [(100, 2), (100, 3)] {
         bench.pass(pause);
         assert_eq!(bench.fetch(ANN, 9), [(offset, offset, 1)]);
     }
+    bench.pass(4799);
+    assert_eq!(bench.fetch(ANN, 9), []);
+    bench.pass(1);
+    assert_eq!(bench.fetch(ANN, 9), [(0, 0, 1)]);
+    assert!(bench.queue.has_unschedulable_records(), "the unreadable time never comes");
     let totals = bench.queue.take_totals();
-    assert_eq!((totals.unreadable, totals.shortened), (1, 1));
-    let notice = |kind, offset| QueueNotice { kind, records: 1, offset };
-    let notices = [notice(NoticeKind::Shortened, 0), notice(NoticeKind::Unreadable, 1)];
-    assert_eq!(bench.queue.take_notices(false), notices);
+    assert_eq!((totals.unreadable, totals.beyond_retention), (1, 1));
+    let notice = QueueNotice { kind: NoticeKind::Unschedulable, records: 2, offset: 0 };
+    assert_eq!(bench.queue.take_notices(false), [notice]);
 }
 
 #[test]
-fn a_longer_retention_gives_a_shortened_delay_its_time_back() {
-    let rules = QueueRules { delay: by_header(), delay_max_ms: Some(900), ..Default::default() };
+fn a_due_time_that_cannot_be_kept_makes_a_dead_letter_once_the_group_keeps_them() {
+    let rules = QueueRules { delay: by_header(), retention_ms: Some(900), ..Default::default() };
+    let mut bench = TestQueue::new(rules.clone());
+    bench.produce(&[at(5000), (None, Some("3600".into())), at(900)]);
+    assert_eq!((bench.fetch(ANN, 9), bench.queue.has_unschedulable_records()), (vec![], true));
+    bench.queue.configure(&QueueRules { has_dead_letters: true, ..rules });
+    assert_eq!((bench.fetch(ANN, 9), bench.queue.has_unschedulable_records()), (vec![], false));
+    bench.store();
+    let dead = bench.queue.dead_letters();
+    let reasons = dead.iter().map(|one| one.reason.as_ref().unwrap().split(':').next().unwrap());
+    assert_eq!(
+        Vec::from_iter(reasons),
+        ["the due time is beyond the topic's retention", "the due time is unreadable"]
+    );
+}
+
+#[test]
+fn a_longer_retention_lets_a_record_wait_for_its_time() {
+    let rules = QueueRules { delay: by_header(), retention_ms: Some(900), ..Default::default() };
     let mut bench = TestQueue::new(rules.clone());
     bench.produce(&[at(5000)]);
-    assert_eq!((bench.fetch(ANN, 1), bench.queue.has_shortened_delays()), (vec![], true));
-    bench.queue.configure(&QueueRules { delay_max_ms: None, ..rules });
+    assert_eq!((bench.fetch(ANN, 1), bench.queue.has_unschedulable_records()), (vec![], true));
+    bench.queue.configure(&QueueRules { retention_ms: None, ..rules });
     bench.pass(4999);
-    assert_eq!((bench.fetch(ANN, 1), bench.queue.has_shortened_delays()), (vec![], false));
+    assert_eq!((bench.fetch(ANN, 1), bench.queue.has_unschedulable_records()), (vec![], false));
     bench.pass(1);
     assert_eq!(bench.fetch(ANN, 1), [(0, 0, 1)]);
+}
+
+#[test]
+fn a_record_that_has_not_failed_loses_no_delivery_and_needs_no_back_off() {
+    let backoff = Some(RetryBackoff { first_ms: 1000, multiplier: 2.0, max_ms: 9000 });
+    let mut bench = TestQueue::of(QueueRules { backoff, ..Default::default() }, &[1]);
+    let given_back =
+        [AckRange { first: 0, last: 0, types: vec![2], reason: None, is_no_failure: true }];
+    for _ in 0..20 {
+        assert_eq!(bench.fetch(ANN, 1), [(0, 0, 1)]);
+        assert_eq!(bench.queue.acknowledge(ANN, &given_back).ok(), Some(false));
+    }
 }
 
 #[test]
@@ -166,6 +202,7 @@ fn more_failed_records_than_one_snapshot_has_hold_up_no_other() {
             last: first + 999,
             types: [RELEASE, ACCEPT].repeat(500),
             reason: None,
+            is_no_failure: false,
         };
         bench.queue.acknowledge(ANN, &[answers]).unwrap();
         bench.store();

@@ -55,12 +55,19 @@ fn acknowledgements_hold_all_or_none() {
         last,
         types: vec![ACCEPT],
         reason: None,
+        is_no_failure: false,
     });
     assert_eq!(
         bench.queue.acknowledge(ANN, &twice).unwrap_err().code,
         ErrorCode::InvalidRecordState
     );
-    let mixed = [AckRange { first: 0, last: 4, types: vec![1, 1, 2, 3, 0], reason: None }];
+    let mixed = [AckRange {
+        first: 0,
+        last: 4,
+        types: vec![1, 1, 2, 3, 0],
+        reason: None,
+        is_no_failure: false,
+    }];
     assert_eq!(bench.queue.acknowledge(ANN, &mixed), Ok(true));
     assert_eq!(bench.store(), (0, 4, vec![(0, 1, 2, 1), (2, 2, 0, 1), (3, 4, 4, 1)]));
     assert_eq!(bench.begin_ack(BOB, 0, 1, ACCEPT), Ok(false), "wholly below the start");
@@ -74,6 +81,7 @@ fn the_form_of_acknowledgements_is_checked() {
             last: *last,
             types: types.to_vec(),
             reason: None,
+            is_no_failure: false,
         };
         AckRange::check(&ranges.iter().map(range).collect::<Vec<_>>(), renews).is_ok()
     };

@@ -12,7 +12,7 @@ use ottla_coordinator::{GroupReply, ShardCommand};
 use ottla_env::Env;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
-use ottla_protocol::private_fields::GroupEvent;
+use ottla_protocol::private_fields::{GroupEvent, LeasedGroups};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_queue::QueueCounts;
 use ottla_trees::CollectTree;
@@ -32,6 +32,11 @@ pub(crate) async fn handle<E: Env>(
         let mut counts = node.queues.counts();
         counts.retain(|one| asked.contains(one.group.as_str()));
         let unknown_tagged_fields = vec![QueueCounts::field(&counts)];
+        return DescribeGroupsResponse { unknown_tagged_fields, ..Default::default() };
+    }
+    if LeasedGroups::is_asked(&request.unknown_tagged_fields) {
+        let leased = request.groups.iter().filter(|group| node.queues.has_active_lease(group));
+        let unknown_tagged_fields = vec![LeasedGroups::field(leased.count() as u64)];
         return DescribeGroupsResponse { unknown_tagged_fields, ..Default::default() };
     }
     let mut groups = Vec::with_capacity(request.groups.len());

@@ -59,7 +59,7 @@ async fn commit<E: Env>(
     let live = groups.shard_of(&request.group_id).await?;
     let log_starts = log_starts::of_commit(node, &live, &request).await;
     let command = |token| ShardCommand::OffsetCommit { token, version, request, log_starts };
-    groups.ask_shard(&live, TransactionRule::Any, command).await
+    groups.commit_in_shard(&live, TransactionRule::Any, command).await
 }
 
 /// Separates the partitions of a topic: those that do not exist get an error in the response, the others go to the coordinator.

@@ -6,7 +6,7 @@ use ottla_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
 use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
-use ottla_protocol::private_fields::{FailureReason, LeaseField};
+use ottla_protocol::private_fields::{FailureReason, LeaseField, NoFailure};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_queue::AckRange;
 
@@ -50,6 +50,7 @@ async fn answer<E: Env>(
                 types: batch.acknowledge_types,
                 reason: FailureReason::among(&batch.unknown_tagged_fields)
                     .map(|field| field.reason),
+                is_no_failure: NoFailure::is_among(&batch.unknown_tagged_fields),
             });
             acks.entry((topic.topic_id, partition.partition_index)).or_default().extend(ranges);
         }

@@ -126,7 +126,13 @@ fn split(topics: Vec<FetchTopic>) -> (Vec<SessionPartition>, AcksByPartition) {
                 let first = batch.first_offset;
                 let last = batch.last_offset;
                 let types = batch.acknowledge_types;
-                acks.entry(id).or_default().push(AckRange { first, last, types, reason: None });
+                acks.entry(id).or_default().push(AckRange {
+                    first,
+                    last,
+                    types,
+                    reason: None,
+                    is_no_failure: false,
+                });
             }
         }
     }

@@ -31,6 +31,8 @@ pub(crate) async fn handle<E: Env>(
     match asked.await {
         Ok(GroupReply::SyncGroup(response)) => response,
         Ok(_) => failed(ErrorCode::UnknownServerError),
+        // Java's consumer fails at this error here, and joins again at the other (KAFKA-21468).
+        Err(ErrorCode::CoordinatorLoadInProgress) => failed(ErrorCode::RebalanceInProgress),
         Err(error) => failed(error),
     }
 }

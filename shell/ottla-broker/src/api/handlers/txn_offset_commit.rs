@@ -145,7 +145,7 @@ async fn commit<E: Env>(
         request,
         log_starts,
     };
-    match node.coordinators.groups.ask_shard(&live, rule, command).await? {
+    match node.coordinators.groups.commit_in_shard(&live, rule, command).await? {
         GroupReply::OffsetCommit(response) => {
             let errors = response.topics.into_iter().flat_map(|topic| {
                 let name = topic.name;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_env::{Disk, Env};
+use ottla_env::Env;
 use ottla_metadata::MetadataRecord;
 use ottla_metadata::controller::{ControllerCommand, ControllerSoftState};
 use ottla_protocol::messages::AbortTransactionRecord;
@@ -171,7 +171,8 @@ impl<E: Env> ControllerDriver<E> {
         seed.fill_with(|| self.env.random_u64());
         let mut soft = ControllerSoftState::new(self.node.node_id, self.config.get(), seed);
         soft.cluster_id = Some(Str::copy_from(&self.node.cluster_id));
-        soft.disks_ignore_case = self.env.disk().may_ignore_case();
+        soft.disks_ignore_case = self.node.disks_ignore_case;
+        let is_min_isr_unmet = controller.image().configs.unmet_min_isr(&soft.config).is_some();
         let is_founder = controller.image().features.is_empty();
         let mut machine = ControllerMachine { epoch, controller, soft, last_offset, is_founder };
         // A new cluster has no records yet: write the first ones.
@@ -187,6 +188,8 @@ impl<E: Env> ControllerDriver<E> {
             })?;
             let first = [users::first_records(&self.env, &self.config.get()), formatted].concat();
             self.step(&mut machine, ControllerCommand::Bootstrap(first)).await?;
+        } else if is_min_isr_unmet {
+            self.step(&mut machine, ControllerCommand::Bootstrap(Vec::new())).await?;
         }
         Ok(machine)
     }

@@ -499,11 +499,18 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
         *decision = machine.revert(soft, now, std::mem::take(&mut decision.undo), code);
         let is_open = |own: &RequestToken| decision.completions.iter().all(|c| c.token != *own);
         if let Some(sender) = own.filter(is_open).and_then(|own| waiting.remove(&own)) {
+            let code = match error.kafka_code() {
+                ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => TOO_LARGE,
+                _ => code,
+            };
             // The asking task may be gone.
             let _gone = sender.send(Err(code));
         }
     }
 }
+
+/// The answer to a command whose records are too large for the log. Only a commit of offsets passes it on to its client.
+pub(super) const TOO_LARGE: ErrorCode = ErrorCode::InvalidCommitOffsetSize;
 
 /// Maps the error as Kafka does, so that clients find the coordinator again and retry.
 fn append_error(error: &AppendError) -> ErrorCode {

@@ -10,6 +10,7 @@ use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::private_fields::SlowBroker;
+use ottla_protocol::private_fields::{DiskIgnoresCase, WantedMinInsyncReplicas};
 use ottla_replica_manager::milliseconds;
 use tokio::sync::watch;
 
@@ -69,6 +70,14 @@ impl<E: Env> LifecycleDriver<E> {
         if !slow.is_empty() {
             unknown_tagged_fields.push(SlowBroker::field(&slow));
         }
+        let config = self.config.get();
+        let configs = &self.metadata.image().configs;
+        if configs.is_min_isr_automatic && config.is_controller() {
+            unknown_tagged_fields
+                .extend(configs.unmet_min_isr(&config).map(WantedMinInsyncReplicas::field));
+        }
+        unknown_tagged_fields.extend(self.node.disks_ignore_case.then(DiskIgnoresCase::field));
+        unknown_tagged_fields.sort_unstable_by_key(|field| field.tag);
         let request = BrokerHeartbeatRequest {
             broker_id: self.node.node_id,
             broker_epoch: self.broker_epoch(),

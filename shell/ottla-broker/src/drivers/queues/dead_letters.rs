@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use ottla_client::admin::queue_setup::{dead_letter_replication_factor, dead_letter_topic_configs};
 use ottla_env::Env;
 use ottla_metadata::controller::NewInternalTopic;
 use ottla_plant::{Plant, planted};
@@ -18,9 +19,6 @@ use super::read::QueueRead;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Limit for a batch of dead letters, and for the batches that are read for it. Only a single dead letter may be larger.
 const BATCH_BYTES_MAX: usize = 512 << 10;
-/// A dead-letter topic that this node creates accepts batches this much larger than the source topic, to leave room for added
-/// headers.
-const HEADER_ROOM: i32 = 64 << 10;
 
 /// Writes the dead letters for as many offsets at the front of `dead` as fit into one batch, and retries until that succeeds.
 /// Returns `dead`, and the number of offsets that are done.
@@ -61,9 +59,8 @@ async fn write<E: Env>(
         // The group has turned dead letters off, so report all offsets as done.
         return Ok(u64::MAX);
     }
-    let source_bytes_max = queue.partition.log.config().max_message_bytes;
     let name = Str::from(&settings.dead_letter_topic);
-    let (partitions, message_bytes_max) = target(driver, &name, source_bytes_max).await?;
+    let (partitions, message_bytes_max) = target(driver, &name, queue).await?;
     // A dead letter without a copy does not wait for a record that cannot be read. It lacks the fingerprint then.
     let originals = match originals(queue, dead).await {
         Err(_) if !settings.copies_records => None,
@@ -99,26 +96,32 @@ async fn write<E: Env>(
     Ok(count as u64)
 }
 
-/// Checks the dead-letter topic, and creates it if that is allowed. Returns its number of partitions and its batch size limit.
+/// Checks the dead-letter topic, and returns its number of partitions and its batch size limit. A missing topic is created if it has
+/// the usual name, which is the prefix and the source's name, so that a worker needs no right for that.
 async fn target<E: Env>(
     driver: &QueueDriver<E>,
     name: &Str,
-    source_bytes_max: u32,
+    queue: &LedQueue<E>,
 ) -> Result<(i32, usize), String> {
     let config = driver.config.get();
     let prefix = &config.share.dead_letter_topic_prefix;
     if !name.starts_with(prefix) {
         return Err(format!("the topic's name must begin with {prefix}"));
     }
-    if config.share.dead_letter_auto_create && !driver.metadata.image().topics.contains(name) {
-        let usual = config.topic_config(&Default::default()).max_message_bytes;
-        let source = i32::try_from(source_bytes_max).unwrap_or(i32::MAX);
-        let bytes_max = source.max(usual).saturating_add(HEADER_ROOM);
-        let configs = vec![
-            ("errors.deadletterqueue.group.enable", "true".to_owned()),
-            ("max.message.bytes", bytes_max.to_string()),
-        ];
-        let topic = NewInternalTopic { configs, ..NewInternalTopic::auto(name.clone()) };
+    let is_usual = name[prefix.len()..] == **queue.partition.topic();
+    let image = driver.metadata.image();
+    if (is_usual || config.share.dead_letter_auto_create) && !image.topics.contains(name) {
+        let source = queue.partition.log.config();
+        let usual_bytes_max = config.topic_config(&Default::default()).max_message_bytes;
+        let bytes_max = i64::from(source.max_message_bytes).max(usual_bytes_max.into());
+        let retention_ms = source.cleanup_policy.delete.then_some(source.retention_ms);
+        let state = image.topics.partition(queue.key.topic_id, queue.key.partition);
+        let replicas = state.map_or(0, |state| state.replicas.len());
+        let topic = NewInternalTopic {
+            configs: dead_letter_topic_configs(bytes_max, retention_ms),
+            replication_factor: dead_letter_replication_factor(replicas).unwrap_or(-1),
+            ..NewInternalTopic::auto(name.clone())
+        };
         for created in driver.channel.ensure_topics(vec![topic]).await {
             created.map_err(|refusal| refusal.code.name())?;
         }

@@ -3,9 +3,11 @@
 //!
 //! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::admin::LEASE_IDLE_AFTER;
 use ottla_env::{Env, MonoTime};
 use ottla_protocol::{ErrorCode, Str};
 
@@ -39,6 +41,16 @@ impl<E: Env> QueueDriver<E> {
         leased.insert(group.detach(), until);
         drop(self.env.spawn("queue lease", Arc::clone(self).end_lease(group.detach(), until)));
         Ok(())
+    }
+
+    /// Whether consumers without a session have called within the last seconds, or may still work on records.
+    pub(crate) fn has_active_lease(&self, group: &Str) -> bool {
+        let lock = Duration::from_millis(self.lock_ms(group).unsigned_abs().into());
+        let table = self.table.lock();
+        let Some(until) = table.leased.get(group) else { return false };
+        let mut queues = table.by_group.get(group).into_iter().flat_map(BTreeMap::values);
+        self.env.now() + lock + LINGER < *until + LEASE_IDLE_AFTER
+            || queues.any(|queue| queue.counts().is_some_and(|counts| counts.held > 0))
     }
 
     async fn end_lease(self: Arc<Self>, group: Str, mut until: MonoTime) {

@@ -263,15 +263,13 @@ impl<E: Env> LedQueue<E> {
     }
 
     pub(super) fn rules(&self, settings: &QueueSettings) -> QueueRules {
-        QueueRules { delay_max_ms: self.delay_max_ms(&settings.rules), ..settings.rules.clone() }
+        QueueRules { retention_ms: self.retention_ms(&settings.rules), ..settings.rules.clone() }
     }
 
-    /// The longest delay of a record's delivery. It is below the topic's retention, which must not delete a record that still
-    /// waits.
-    fn delay_max_ms(&self, rules: &QueueRules) -> Option<i64> {
+    /// The topic's retention by time, if it has one and the group has delays.
+    fn retention_ms(&self, rules: &QueueRules) -> Option<i64> {
         let config = rules.delay.is_on().then(|| self.partition.log.config())?;
-        let deletes = config.cleanup_policy.delete && config.retention_ms >= 0;
-        deletes.then(|| config.retention_ms - config.retention_ms / 10)
+        (config.cleanup_policy.delete && config.retention_ms >= 0).then_some(config.retention_ms)
     }
 
     pub(super) fn settings(&self) -> Arc<QueueSettings> {
@@ -345,7 +343,7 @@ impl<E: Env> LedQueue<E> {
         let reads_committed = state.settings.reads_committed;
         state.upper = if reads_committed { offsets.last_stable } else { offsets.high_watermark };
         if let Some(machine) = &mut state.machine {
-            if machine.rules().delay_max_ms != self.delay_max_ms(&state.settings.rules) {
+            if machine.rules().retention_ms != self.retention_ms(&state.settings.rules) {
                 machine.configure(&self.rules(&state.settings));
             }
             machine.advance(self.time(), offsets.log_start_offset);

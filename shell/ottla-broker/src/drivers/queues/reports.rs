@@ -4,7 +4,7 @@
 //! A *queue* is what Kafka calls a share-partition: the delivery state of one partition for one share group.
 
 use ottla_env::{Env, WarningPause};
-use ottla_queue::{DeadLetterCause, NoticeKind, QueueLimit, QueueNotice};
+use ottla_queue::{DeadLetterCause, NoticeKind, QueueLimit, QueueNotice, SharedQueue};
 
 use super::QueueDriver;
 use super::led::{LedQueue, LedState};
@@ -22,6 +22,9 @@ pub(super) fn log_notices<E: Env>(queue: &LedQueue<E>, state: &mut LedState, is_
                     DeadLetterCause::Rejected => "a worker has rejected",
                     DeadLetterCause::DeliveryLimit => "failed at their last delivery",
                     DeadLetterCause::TimeToLive => "outlived their time to live",
+                    DeadLetterCause::DueTime => {
+                        "have a due time that is unreadable or beyond the retention"
+                    }
                 };
                 &format!("a share group has given up records that {cause}; {fate}")
             }
@@ -29,12 +32,9 @@ pub(super) fn log_notices<E: Env>(queue: &LedQueue<E>, state: &mut LedState, is_
                 "retention or DeleteRecords has removed records that a share group has not finished"
             }
             NoticeKind::Unreadable => {
-                "a share group ignores headers whose time it cannot read; write ISO 8601, or a number since 1970"
+                "a share group ignores expiry times that it cannot read; write ISO 8601, or a number since 1970"
             }
-            NoticeKind::Shortened => {
-                "a share group shortens delays, because retention would delete their records first; raise the \
-                 topic's retention.ms"
-            }
+            NoticeKind::Unschedulable => UNSCHEDULABLE,
         };
         let group = &queue.key.group;
         let partition = queue.partition.log.id();
@@ -54,8 +54,8 @@ pub(super) fn log_limit<E: Env>(queue: &LedQueue<E>, state: &LedState, pause: &W
 
 const AT_LIMIT: &str =
     "waiting records of share groups hold up ready ones: add partitions, brokers or workers";
-const SHORTENED: &str =
-    "delayed records of share groups will run early: raise the topic's retention.ms";
+const UNSCHEDULABLE: &str = "jobs of share groups wait for a due time that is unreadable or beyond the retention, which \
+    will delete them: raise the topic's retention.ms, or give the group dead letters";
 
 fn limit_of(state: &LedState) -> Option<&'static str> {
     Some(match state.machine.as_ref()?.limit(state.upper)? {
@@ -69,15 +69,16 @@ impl<E: Env> QueueDriver<E> {
     /// Problems, each with the queues that have it.
     pub(crate) fn problems(&self) -> [(&'static str, Vec<String>); 2] {
         let mut limited = Vec::new();
-        let mut shortened = Vec::new();
+        let mut unschedulable = Vec::new();
         for queue in self.all() {
             let place = || format!("{} of {}", queue.partition.log.id(), queue.key.group);
             queue.step(|state| {
                 limited.extend(limit_of(state).map(|limit| format!("{} ({limit})", place())));
-                let is_short = state.machine.as_ref().is_some_and(|one| one.has_shortened_delays());
-                shortened.extend(is_short.then(place));
+                let waits =
+                    state.machine.as_ref().is_some_and(SharedQueue::has_unschedulable_records);
+                unschedulable.extend(waits.then(place));
             });
         }
-        [(AT_LIMIT, limited), (SHORTENED, shortened)]
+        [(AT_LIMIT, limited), (UNSCHEDULABLE, unschedulable)]
     }
 }

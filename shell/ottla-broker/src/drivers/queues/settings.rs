@@ -72,8 +72,8 @@ fn convert(group: &GroupConfig, image: &MetadataImage) -> QueueSettings {
                 && image.features.has_dead_letters(),
             backoff: Some(backoff).filter(|backoff| backoff.first_ms > 0),
             delay: time_rule(&group.delay_header, group.delay_ms),
-            // Each queue computes this limit from its topic's retention.
-            delay_max_ms: None,
+            // Each queue takes this from its own topic.
+            retention_ms: None,
             time_to_live: time_rule(&group.ttl_header, group.ttl_ms),
             orders_by_key: group.order_by_key,
         },

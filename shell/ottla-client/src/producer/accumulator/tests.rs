@@ -1,6 +1,7 @@
 //! Sends batches to a small model of a broker that loses requests and responses. Every record must be in the log exactly once and
 //! in order.
 
+use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

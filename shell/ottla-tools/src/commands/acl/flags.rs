@@ -4,7 +4,9 @@ use clap::{ArgGroup, Args};
 use ottla_admin::acl_names::{group_principal, host, operation, principal};
 use ottla_client::admin::{AclBinding, AclFilter, AclNames};
 use ottla_protocol::Str;
-use ottla_protocol::acl::AclOperation::{self, All, Create, Describe, Read, Write};
+use ottla_protocol::acl::AclOperation::{
+    self, All, AlterConfigs, Create, Describe, DescribeConfigs, Read, Write,
+};
 use ottla_protocol::acl::AclResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use ottla_protocol::acl::{
     AclPatternType, AclPermission, CLUSTER_NAME, GROUP_PREFIX, WILDCARD, check_group_principal,
@@ -30,6 +32,13 @@ pub(super) struct AclGrant {
     /// The rights of a consumer: read and describe on topics; read on groups.
     #[arg(long, requires = "topic")]
     consumer: bool,
+    /// The rights of `queue work`: those of a consumer, and describe-configs and alter-configs on groups. The default group is
+    /// TOPIC-workers.
+    #[arg(long, requires = "topic")]
+    worker: bool,
+    /// The same for `queue push`. The default group is TOPIC-push.
+    #[arg(long, requires = "topic")]
+    webhook: bool,
     /// Only for clients with this IP address, or in a network like 10.0.0.0/8.
     #[arg(long, default_value = WILDCARD, value_parser = host)]
     host: Str,
@@ -41,7 +50,7 @@ impl AclGrant {
         let principal = user_or_group(&self.user, self.members);
         check_group_principal(&principal, permission)?;
         let mut acls = Vec::new();
-        for (resource_type, pattern_type, name) in self.resources.patterns() {
+        for (resource_type, pattern_type, name) in self.patterns()? {
             if resource_type == Topic
                 && name.contains('*')
                 && (name != WILDCARD || self.resources.prefixed)
@@ -79,12 +88,30 @@ impl AclGrant {
         Ok(acls)
     }
 
+    /// The named resources, with the default groups of `--worker` and `--webhook` if no group is named.
+    fn patterns(&self) -> Result<Vec<(AclResourceType, AclPatternType, Str)>, String> {
+        let mut patterns = self.resources.patterns();
+        let presets = [(self.worker, "workers"), (self.webhook, "push")];
+        let needed = presets.iter().filter(|(is_on, _)| *is_on && self.resources.group.is_empty());
+        for (_, suffix) in needed {
+            for (_, kind, topic) in self.resources.patterns().iter().filter(|one| one.0 == Topic) {
+                if self.resources.prefixed || topic == WILDCARD {
+                    return Err("name the workers' groups with --group".into());
+                }
+                patterns.push((Group, *kind, format!("{topic}-{suffix}").into()));
+            }
+        }
+        Ok(patterns)
+    }
+
     fn operations(&self, resource_type: AclResourceType) -> Result<Vec<AclOperation>, String> {
-        let roles: [(bool, AclResourceType, &[AclOperation]); 4] = [
+        let works = self.worker || self.webhook;
+        let roles: [(bool, AclResourceType, &[AclOperation]); 5] = [
             (self.producer, Topic, &[Write, Describe, Create]),
             (self.producer, TransactionalId, &[Write, Describe]),
-            (self.consumer, Topic, &[Read, Describe]),
+            (self.consumer || works, Topic, &[Read, Describe]),
             (self.consumer, Group, &[Read]),
+            (works, Group, &[Read, DescribeConfigs, AlterConfigs]),
         ];
         let chosen =
             roles.into_iter().filter(|(is_chosen, on, _)| *is_chosen && *on == resource_type);

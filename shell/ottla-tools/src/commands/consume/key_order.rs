@@ -1,16 +1,24 @@
-//! Finds the keys that would get an outdated value if the output of `ottla consume` were produced to a topic again.
+//! Finds the keys that would get an outdated value if the export of a compacted topic were produced to a topic again.
 //!
 //! A key can be in several partitions after partitions were added, or if two clients hash it differently. The output has the
 //! partitions in any order, and `ottla produce` sends all records of a key to one partition. So an old record can end up after a
 //! newer one, or after the key's tombstone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use ottla_client::ConsumedRecord;
+use ottla_client::admin::Resource;
+use ottla_client::admin::queue_setup::value_in;
+use ottla_client::{Admin, ConsumedRecord};
+use ottla_env::os::OsEnv;
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::commands::{CommandResult, Failure};
 
 #[derive(Default)]
 pub(super) struct KeyOrder {
+    /// The topics that are compacted, or whose settings the user may not read.
+    topics: BTreeSet<Str>,
     /// The newest record of each key, indexed by a hash of the topic and the key.
     keys: BTreeMap<u64, NewestRecord>,
     is_incomplete: bool,
@@ -24,8 +32,24 @@ struct NewestRecord {
 }
 
 impl KeyOrder {
+    pub(super) async fn new(admin: &Admin<OsEnv>, topics: &[Str]) -> CommandResult<KeyOrder> {
+        let mut order = KeyOrder::default();
+        for topic in topics {
+            let may_be_compacted =
+                match admin.describe_configs(&Resource::Topic(topic.clone())).await {
+                    Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => true,
+                    settings => value_in(&settings?, "cleanup.policy")
+                        .is_some_and(|policy| policy.contains("compact")),
+                };
+            order.topics.extend(may_be_compacted.then(|| topic.clone()));
+        }
+        Ok(order)
+    }
+
     pub(super) fn add(&mut self, record: &ConsumedRecord) {
-        let Some(key) = &record.key else { return };
+        let Some(key) = record.key.as_ref().filter(|_| self.topics.contains(&record.topic)) else {
+            return;
+        };
         let mut hasher = DefaultHasher::new();
         (record.topic.as_str(), key).hash(&mut hasher);
         let &ConsumedRecord { partition, timestamp, .. } = record;
@@ -41,17 +65,22 @@ impl KeyOrder {
         }
     }
 
-    pub(super) fn warning(&self) -> Option<String> {
-        let count = self.keys.values().filter(|newest| newest.is_overwritten).count();
-        let more = if self.is_incomplete { " or more" } else { "" };
-        (count > 0).then(|| {
-            format!(
-                "warning: for {count}{more} of the keys, the output ends with an outdated record from another partition, so loading \
-                 it would bring back old values and deleted keys; --last-by-key gives the current ones"
-            )
-        })
+    pub(super) fn check(&self) -> CommandResult<()> {
+        let fault = match self.keys.values().filter(|newest| newest.is_overwritten).count() {
+            0 if !self.is_incomplete => return Ok(()),
+            0 => format!(
+                "only {KEYS_MAX} keys were checked for outdated records from other partitions"
+            ),
+            count => format!(
+                "for {count} of the keys, the output ends with an outdated record from another partition"
+            ),
+        };
+        Err(Failure::Other(format!(
+            "{fault}, so loading it may bring back old values and deleted keys; --last-by-key gives the current ones, and -p one \
+             partition in its order"
+        )))
     }
 }
 
-/// Only this many keys are checked.
-const KEYS_MAX: usize = 200_000;
+/// So many keys take about 1 GiB.
+const KEYS_MAX: usize = 25_000_000;

@@ -51,6 +51,8 @@ pub(super) struct RecordQuery<'a> {
     /// evaluated.
     last_seen: u64,
     misses: FilterFailures,
+    /// Those of `misses` that have a value. A tombstone has no fields to judge.
+    unjudged: u64,
     first_eval_error: Option<String>,
     /// The number of records in the pass that determined the CSV columns.
     rows: Option<u64>,
@@ -78,6 +80,7 @@ impl<'a> RecordQuery<'a> {
             columns,
             last_seen: 0,
             misses: FilterFailures::default(),
+            unjudged: 0,
             first_eval_error: None,
             rows: None,
         })
@@ -103,6 +106,7 @@ impl<'a> RecordQuery<'a> {
 
     pub(super) fn begin(&mut self, pass: QueryPass) {
         (self.pass, self.last_seen, self.misses) = (pass, 0, FilterFailures::default());
+        self.unjudged = 0;
         if let Some(columns) = self.columns.as_ref().filter(|_| pass == QueryPass::Output) {
             let mark =
                 if columns.needs_mark && !*output::IS_TERMINAL { BYTE_ORDER_MARK } else { "" };
@@ -135,6 +139,8 @@ impl<'a> RecordQuery<'a> {
         let verdict =
             with_view(record, parts, |view| filter.judge(view)).map_err(Failure::Input)?;
         self.misses.count(&verdict);
+        let is_judged = matches!(verdict, FilterVerdict::Match | FilterVerdict::NoMatch);
+        self.unjudged += u64::from(!is_judged && record.value.is_some());
         if let (FilterVerdict::EvalError(reason), None) = (&verdict, &self.first_eval_error) {
             let ConsumedRecord { topic, partition, offset, .. } = record;
             self.first_eval_error =
@@ -182,6 +188,16 @@ impl<'a> RecordQuery<'a> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Fails if the filter could not judge a record, which may then be missing from the result.
+    pub(super) fn check_judged(&self) -> CommandResult<()> {
+        match self.unjudged {
+            0 => Ok(()),
+            count => Err(Failure::Other(format!(
+                "the filter could not judge {count} of the records; let it test an optional field with has(), or a type with type(), first"
+            ))),
+        }
     }
 
     /// Prints notes to standard error: empty columns, escaped cells, keys in several partitions, and records that were left out.

@@ -1,6 +1,4 @@
-//! Joins the lines of pretty-printed JSON into one value, and splits a JSON array into its items.
-
-use serde_json::value::RawValue;
+//! Joins the lines of pretty-printed JSON into one value.
 
 /// An object or an array whose end has not come yet.
 #[derive(Default)]
@@ -39,18 +37,4 @@ impl OpenDocument {
     pub(super) fn take(&mut self) -> Vec<u8> {
         std::mem::take(self).text
     }
-}
-
-/// The items of a JSON array, each with the number of lines before it.
-pub(super) fn items(text: &[u8]) -> Option<Vec<(u64, Vec<u8>)>> {
-    let items: Vec<&RawValue> = serde_json::from_slice(text).ok()?;
-    let mut counted = 0;
-    let mut lines = 0;
-    let each = items.into_iter().map(|item| {
-        let start = item.get().as_ptr().addr() - text.as_ptr().addr();
-        lines += text[counted..start].iter().filter(|byte| **byte == b'\n').count() as u64;
-        counted = start;
-        (lines, item.get().into())
-    });
-    Some(each.collect())
 }

@@ -5,6 +5,7 @@ use clap::Args;
 use ottla_admin::registry::{FetchedSchema, RegistryClient, escaped};
 use ottla_client::{Client, ProducerRecord};
 use ottla_env::os::OsEnv;
+use ottla_protocol::ErrorCode;
 use ottla_schema::{JsonStyle, ParsedSchema, framing};
 use ottla_table::load::{LoadSchemas, TargetSchema};
 
@@ -18,14 +19,14 @@ use crate::output;
 /// The schemas of the records to send.
 #[derive(Debug, Args)]
 pub(super) struct EncodingFlags {
-    /// Take each value as JSON, in one line, indented, or as an item of an array, and send it with the latest schema of a subject, by default TOPIC-value.
+    /// Take each value as JSON, in one line or indented, and send it with the latest schema of a subject, by default TOPIC-value.
     #[arg(long, value_name = "SUBJECT[@VERSION]", num_args = 0..=1, require_equals = true, alias = "value-schema")]
     pub(super) schema: Option<Option<String>>,
     /// The same for keys, by default with TOPIC-key.
     #[arg(long, value_name = "SUBJECT[@VERSION]", num_args = 0..=1, require_equals = true)]
     pub(super) key_schema: Option<Option<String>>,
-    /// Send plain JSON, also if the topic has a schema. Without this flag, csv and json use the subjects TOPIC-value and
-    /// TOPIC-key if they exist.
+    /// Send the input as it is, also if the topic has a schema. Without this flag, the subjects TOPIC-value and TOPIC-key encode
+    /// it if they exist.
     #[arg(long, conflicts_with_all = ["schema", "key_schema"])]
     no_schema: bool,
     /// The Protobuf message of the values. By default the first one of the schema.
@@ -44,6 +45,27 @@ pub(super) struct EncodingFlags {
 /// Encodes the key, the value, both or neither.
 #[derive(Default)]
 pub(super) struct RecordEncoder([Option<PartEncoder>; 2]);
+
+/// Why it is unknown whether the topic has a schema.
+pub(super) struct SchemaDoubt {
+    cause: String,
+    /// False if the user may not read the schemas, so that waiting would not help.
+    is_fatal: bool,
+}
+
+impl SchemaDoubt {
+    /// Call it before JSON is sent.
+    pub(super) fn report(self) -> CommandResult<()> {
+        let text = format!("it is unknown whether the topic has a schema: {}", self.cause);
+        if self.is_fatal {
+            return Err(Failure::Unreachable(format!("{text}; --no-schema sends plain JSON")));
+        }
+        output::eprint_line(&format!(
+            "warning: {text}; the values are plain JSON, and --schema or --no-schema decides"
+        ));
+        Ok(())
+    }
+}
 
 struct PartEncoder {
     id: i32,
@@ -86,23 +108,6 @@ impl EncodingFlags {
         }
         Ok(encoder)
     }
-
-    /// Warns if the topic has a value schema, because its consumers will fail on plain JSON. The lines are still sent unencoded,
-    /// because scripts rely on that.
-    pub(super) async fn warn_of_schema(
-        &self,
-        client: &Client<OsEnv>,
-        cluster: &ClusterFlags,
-        topic: &str,
-    ) {
-        let found = self.of_topic(client.env(), Some(client), cluster, topic, [false, true]).await;
-        if let Ok(RecordEncoder([_, Some(PartEncoder { subject, .. })])) = found {
-            output::eprint_line(&format!(
-                "warning: the topic has the schema {subject}, but the values are sent as plain JSON; \
-                --schema encodes them, and --no-schema confirms this"
-            ));
-        }
-    }
 }
 
 async fn latest(
@@ -137,13 +142,10 @@ impl PartEncoder {
 }
 
 impl RecordEncoder {
-    /// For CSV or JSON input, uses the topic's registered schemas for the key and the value, unless a flag names a schema. Plain
-    /// JSON in a topic with a schema would break its consumers, and cannot be undone. The key's schema is used only if the input
-    /// provides keys.
+    /// Uses the topic's registered schemas for the key and the value, unless a flag names a schema. Plain JSON in a topic with a schema
+    /// would break its consumers, and cannot be undone. The key's schema is used only if the input provides keys.
     ///
-    /// # Errors
-    /// Fails if the cluster has a schema registry that does not respond. If the user may not read the registry, there is only a
-    /// warning.
+    /// Returns the doubt if it is unknown whether the topic has a schema.
     pub(super) async fn add_schemas_of_topic(
         &mut self,
         env: &OsEnv,
@@ -151,30 +153,27 @@ impl RecordEncoder {
         topic: &str,
         flags: &Produce,
         gives_keys: bool,
-    ) -> CommandResult<()> {
+    ) -> Option<SchemaDoubt> {
         let open_parts = [gives_keys && self.0[0].is_none(), self.0[1].is_none()];
         if flags.encoding.no_schema || open_parts == [false; 2] {
-            return Ok(());
+            return None;
         }
         match flags.encoding.of_topic(env, client, &flags.connection, topic, open_parts).await {
             Ok(found) => {
                 for (own, found) in self.0.iter_mut().zip(found.0) {
                     *own = own.take().or(found);
                 }
+                None
             }
-            Err(failure) if !flags.dry_run && failure.exit() != Exit::Denied => {
-                let cause = failure.text();
-                return Err(Failure::Unreachable(format!(
-                    "it is unknown whether the topic has a schema, so nothing was sent: {cause}; --no-schema sends plain JSON"
-                )));
+            Err(failure) => {
+                let code = client
+                    .and_then(|client| Some(client.cluster().topics.get("_schemas")?.error_code));
+                let is_hidden = flags.input.table_format().is_none()
+                    && code == Some(ErrorCode::TopicAuthorizationFailed.code());
+                let is_fatal = !flags.dry_run && failure.exit() != Exit::Denied && !is_hidden;
+                Some(SchemaDoubt { cause: failure.text(), is_fatal })
             }
-            Err(failure) => output::eprint_line(&format!(
-                "warning: it is unknown whether the topic has a schema, so the values are plain JSON: {}; \
-                --schema or --no-schema decides",
-                failure.text()
-            )),
         }
-        Ok(())
     }
 
     /// Describes the chosen schemas for the `plan:` lines that the command prints. `None` if no schema is used.
@@ -217,9 +216,8 @@ impl RecordEncoder {
         Ok(encoder)
     }
 
-    /// Whether the schema of the values says that each is an array.
-    pub(super) fn takes_lists(&self) -> bool {
-        self.0[1].as_ref().is_some_and(|values| values.schema.is_list())
+    pub(super) fn encodes_values(&self) -> bool {
+        self.0[1].is_some()
     }
 
     pub(super) fn schemas(&self) -> LoadSchemas<'_> {
@@ -230,19 +228,39 @@ impl RecordEncoder {
         LoadSchemas { key, value }
     }
 
-    /// Encodes key and value with their schemas. A null value stays null.
-    pub(super) fn encode(&self, mut record: ProducerRecord) -> Result<ProducerRecord, String> {
+    /// Encodes key and value with their schemas. A null value stays null. A schema that the user has not named leaves
+    /// encoded bytes as they are.
+    pub(super) fn encode(
+        &self,
+        mut record: ProducerRecord,
+        is_table: bool,
+    ) -> Result<ProducerRecord, String> {
         for ((encoder, (part, header)), bytes) in
             self.0.iter().zip(PARTS).zip([&mut record.key, &mut record.value])
         {
-            let (Some(PartEncoder { id, schema, path, style, .. }), Some(json)) =
+            let (Some(PartEncoder { id, schema, path, style, is_found, .. }), Some(json)) =
                 (encoder, bytes.as_deref())
             else {
                 continue;
             };
+            let has_header = record.headers.iter().any(|(key, _)| &**key == header);
+            if *is_found && (framing::schema_id(json).is_some() || has_header && !is_table) {
+                continue;
+            }
             let json = std::str::from_utf8(json).map_err(|_| format!("the {part} is not UTF-8"))?;
+            // A line or a key such as `ann` is the string itself, if the schema takes one.
+            let as_string = |error| match *is_found
+                && !is_table
+                && !json.trim_start().starts_with(['{', '['])
+            {
+                true => schema
+                    .from_json_in(*style, path, &serde_json::Value::from(json).to_string())
+                    .or(Err(error)),
+                false => Err(error),
+            };
             let payload = schema
                 .from_json_in(*style, path, json)
+                .or_else(as_string)
                 .map_err(|error| format!("the {part} does not fit schema {id}: {error}"))?;
             *bytes = Some(Bytes::from(framing::frame(*id, schema.format(), path, &payload)));
             // Remove a copied schema header, because deserializers would prefer it to the id in the payload's prefix.

@@ -14,8 +14,8 @@ use ottla_env::{Env, MonoTime, Stopped};
 use ottla_protocol::Str;
 use ottla_table::load::{LoadedRow, TableLoader};
 
-use super::documents::{self, OpenDocument};
-use super::encoding::RecordEncoder;
+use super::documents::OpenDocument;
+use super::encoding::{RecordEncoder, SchemaDoubt};
 use super::progress::ProgressLine;
 use super::source::InputSource;
 use super::{Input, KeyHash, Produce};
@@ -36,14 +36,13 @@ pub(super) struct InputRecords<'a> {
     topic: &'a Str,
     flags: &'a Produce,
     source: InputSource,
-    /// The client for looking up the topic's schema. It is kept only until the first line has shown whether that is needed.
-    client: Option<Client<OsEnv>>,
+    /// It matters only once a line has JSON. Other text does not wait for a registry that is away.
+    doubt: Option<SchemaDoubt>,
     partitions: usize,
     has_shown_plan: bool,
     /// If a pipe has not delivered enough rows by this time, the loader plans the table with the rows that it has.
     stop_sampling_at: Option<MonoTime>,
     has_warned_of_unused: bool,
-    has_warned_of_time: bool,
     /// The first bytes of the input, while they may still be the signature of a file that is not text.
     signature: Option<Vec<u8>>,
     text: TextInput,
@@ -61,8 +60,6 @@ pub(super) struct InputRecords<'a> {
     /// The JSON value that is being collected: with a schema, a value may span several lines. It begins in line `first_number`.
     document: OpenDocument,
     first_number: u64,
-    /// The items of an array that are not taken yet: the line, the position and the text of each.
-    items: VecDeque<(u64, usize, Vec<u8>)>,
     /// The read that is in progress. It is kept if [`InputRecords::read`] is cancelled, so that no input is lost.
     read: Option<InputRead<'a>>,
     has_ended: bool,
@@ -79,19 +76,23 @@ impl<'a> InputRecords<'a> {
         let source = InputSource::open(flags.file.as_deref())?;
         let Produce { encoding, connection, .. } = flags;
         let mut encoder = RecordEncoder::fetch(env, topic, encoding, connection).await?;
-        if let Some(options) = &table {
-            let gives_keys =
-                options.key_field.is_some() || flags.input == Input::Csv && flags.key.is_none();
-            let finding =
-                encoder.add_schemas_of_topic(env, client.as_ref(), topic, flags, gives_keys);
-            finding.await?;
-        }
+        let gives_keys = match &table {
+            Some(options) => {
+                options.key_field.is_some() || flags.input == Input::Csv && flags.key.is_none()
+            }
+            None => {
+                flags.input == Input::Jsonl || flags.key.is_some() || flags.key_separator.is_some()
+            }
+        };
+        let mut doubt =
+            encoder.add_schemas_of_topic(env, client.as_ref(), topic, flags, gives_keys).await;
+        doubt.take_if(|_| table.is_some()).map_or(Ok(()), SchemaDoubt::report)?;
         let cluster = client.as_ref().map(Client::cluster);
         let partitions = cluster.and_then(|cluster| Some(cluster.topic(topic)?.partitions.len()));
         Ok(InputRecords {
             progress: ProgressLine::new(&source, env.now())
                 .filter(|_| table.is_some() && !flags.verbose),
-            client: client.filter(|_| flags.input == Input::Text && encoding.leaves_schema_open()),
+            doubt,
             table: table.map(TableLoader::new),
             count: 0,
             encoder,
@@ -103,7 +104,6 @@ impl<'a> InputRecords<'a> {
             env,
             topic,
             flags,
-            has_warned_of_time: false,
             signature: (flags.named_input != Some(Input::Text)).then(Vec::new),
             text: TextInput::new(),
             separator: flags.key_separator.as_deref().map(separator).unwrap_or_default(),
@@ -111,7 +111,6 @@ impl<'a> InputRecords<'a> {
             lines: VecDeque::new(),
             document: OpenDocument::default(),
             first_number: 0,
-            items: VecDeque::new(),
             read: None,
             has_ended: false,
         })
@@ -162,14 +161,6 @@ impl<'a> InputRecords<'a> {
             Input::Jsonl => self.lines.extend(lines.iter().flat_map(|line| split(line))),
             _ => self.lines.extend(lines),
         }
-        if let Some(first) = self.lines.front()
-            && let Some(client) = self.client.take()
-            && text_record(first, &self.separator, self.topic).is_ok_and(|record| {
-                record.value.is_some_and(|value| value.trim_ascii_start().starts_with(b"{"))
-            })
-        {
-            self.flags.encoding.warn_of_schema(&client, &self.flags.connection, self.topic).await;
-        }
         Ok(true)
     }
 
@@ -197,36 +188,23 @@ impl<'a> InputRecords<'a> {
             self.show_plan();
             return Some(row?.and_then(|row| self.row_record(row)).map_err(Failure::Input));
         }
-        loop {
-            if let Some((number, position, item)) = self.items.pop_front() {
-                let refusal =
-                    |problem| format!("line {number}, item {position} of the array: {problem}");
-                return Some(self.record(&item).map_err(refusal).map_err(Failure::Input));
-            }
-            let text = self.next_text()?;
-            let first = self.first_number;
-            let items = (self.joins_lines()
-                && !self.encoder.takes_lists()
-                && text.trim_ascii_start().starts_with(b"["))
-            .then(|| documents::items(&text))
-            .flatten();
-            if let Some(items) = items {
-                self.items = items
-                    .into_iter()
-                    .zip(1..)
-                    .map(|((lines, item), position)| (first + lines, position, item))
-                    .collect();
-                continue;
-            }
-            let lines = if first == self.number {
-                format!("line {first}")
-            } else {
-                format!("lines {first} to {}", self.number)
-            };
-            return Some(
-                self.record(&text).map_err(|problem| Failure::Input(format!("{lines}: {problem}"))),
-            );
+        let text = self.next_text()?;
+        let record = self.record(&text);
+        let value = record.as_ref().ok().and_then(|record| record.value.as_deref());
+        let is_json = |_: &mut SchemaDoubt| {
+            value.is_some_and(|value| matches!(value.trim_ascii_start(), [b'{' | b'[', ..]))
+        };
+        if let Some(Err(failure)) = self.doubt.take_if(is_json).map(SchemaDoubt::report) {
+            return Some(Err(failure));
         }
+        Some(record.map_err(|problem| {
+            let advice =
+                if self.encoder.is_found() { "; --no-schema sends the input as it is" } else { "" };
+            Failure::Input(match self.first_number {
+                first if first == self.number => format!("line {first}: {problem}{advice}"),
+                first => format!("lines {first} to {}: {problem}{advice}", self.number),
+            })
+        }))
     }
 
     fn show_plan(&mut self) {
@@ -284,15 +262,7 @@ impl<'a> InputRecords<'a> {
 
     /// The number of lines whose records were all taken.
     pub(super) fn finished_lines(&self) -> u64 {
-        if self.document.is_open() || self.is_inside_array() {
-            self.first_number - 1
-        } else {
-            self.number
-        }
-    }
-
-    pub(super) fn is_inside_array(&self) -> bool {
-        !self.items.is_empty()
+        if self.document.is_open() { self.first_number - 1 } else { self.number }
     }
 
     /// The next line that is not blank, or all lines of a JSON value.
@@ -308,7 +278,7 @@ impl<'a> InputRecords<'a> {
                 }
                 self.first_number = self.number;
             }
-            match self.joins_lines() {
+            match self.joins_lines() && !line.starts_with(&[0]) {
                 true => match self.document.add(line, RECORD_BYTES_MAX) {
                     Some(text) => return Some(text),
                     None => continue,
@@ -321,11 +291,11 @@ impl<'a> InputRecords<'a> {
     fn joins_lines(&self) -> bool {
         self.flags.input == Input::Text
             && self.separator.is_empty()
-            && self.flags.encoding.schema.is_some()
+            && self.encoder.encodes_values()
     }
 
     fn is_blank(&self, line: &[u8]) -> bool {
-        let has_schema = self.flags.encoding.schema.is_some();
+        let has_schema = self.encoder.encodes_values();
         match self.flags.input {
             Input::Text if line.is_empty() => {
                 !self.separator.is_empty() || has_schema && !self.flags.null
@@ -364,12 +334,10 @@ impl<'a> InputRecords<'a> {
         if let Some(ms) = record.timestamp
             && ms >= USUAL_MS.start / 1000
             && !USUAL_MS.contains(&ms)
-            && !std::mem::replace(&mut self.has_warned_of_time, true)
         {
-            output::eprint_line(&format!(
-                "warning: {} {}: the timestamp {ms} does not seem to count milliseconds, so retention may delete the record at once, or never",
-                flags.input.unit(),
-                self.number
+            return Err(format!(
+                "the timestamp {ms} does not count milliseconds since 1970, so retention would delete the record at once, or never; \
+                 convert it, or leave out --keep-timestamp"
             ));
         }
         record.partition = flags.partition.or(record.partition);
@@ -378,7 +346,7 @@ impl<'a> InputRecords<'a> {
             record.headers.push((Str::from(key), Some(value)));
         }
         let preview = (flags.dry_run && self.count < PREVIEWS_MAX).then(|| preview(&record));
-        let mut record = self.encoder.encode(record).and_then(fitting)?;
+        let mut record = self.encoder.encode(record, self.table.is_some()).and_then(fitting)?;
         if flags.partitioner == KeyHash::Crc32 && record.partition.is_none() {
             let key = record.key.as_deref().filter(|key| !key.is_empty());
             record.partition = key.map(|key| partition_by_crc(key, self.partitions));

@@ -119,8 +119,6 @@ async fn fill(
             }
             count += 1;
             match flags.commit_every {
-                // Error messages report progress in lines, so a JSON array is always committed as a whole.
-                _ if input.is_inside_array() => {}
                 Some(CommitEvery::Records(limit)) if count >= limit => return Ok(FillEnd::Enough),
                 Some(CommitEvery::Time(limit)) => {
                     let deadline = *deadline.get_or_insert_with(|| env.now() + limit);

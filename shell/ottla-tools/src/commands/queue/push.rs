@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use ottla_client::admin::queue_setup::{ISOLATION_LEVEL, QueueSetup};
 use ottla_client::{Admin, ConsumedRecord, LockedRecord};
 use ottla_env::os::{OsEnv, end_with_parent};
 use ottla_protocol::Str;
 use ottla_table::filter::RecordFilter;
 use ottla_webhook::{JobOutcome, Receiver, ReceiverOptions};
 
-use super::setup::{self, WorkerSettings};
+use super::setup::{self, DELIVERY_LIMIT_KEY, ORDER_KEY};
 use super::start;
 use super::worker::{self, JobKind, PreparedQueue, WorkerFlags};
 use crate::commands::filtering::FilterParser;
@@ -20,6 +21,7 @@ use crate::commands::{ClusterFlags, CommandResult, Failure};
 use crate::{output, units};
 
 mod payload;
+mod receiver_claim;
 
 use payload::{PayloadBuilder, PayloadForm};
 
@@ -29,7 +31,7 @@ pub struct PushFlags {
     topic: String,
     /// The receiver's http or https address. @FILE reads it from a file, which keeps a token out of the list of processes.
     url: String,
-    /// The share group. By default TOPIC-push. Each receiver of a topic needs its own.
+    /// The share group. By default TOPIC-push. Each receiver of a topic needs its own, so the default group refuses a second URL.
     #[arg(short, long)]
     group: Option<String>,
     #[command(flatten)]
@@ -59,9 +61,6 @@ pub struct PushFlags {
     /// A request has failed if it has no answer after this time.
     #[arg(long, value_name = "SECONDS", default_value = "30s", value_parser = units::seconds)]
     time_limit: Duration,
-    /// The topic for the records that the group gives up, which is created if it is missing. By default dlq.TOPIC.
-    #[arg(long, value_name = "TOPIC", require_equals = true)]
-    dead_letters: Option<Option<String>>,
     /// Ask no schema registry: send keys and values as they are.
     #[arg(long)]
     raw: bool,
@@ -93,31 +92,36 @@ pub(super) async fn run(env: OsEnv, flags: &PushFlags) -> CommandResult {
     let warn = |text: &str| output::eprint_line(&format!("warning: {text}"));
     let receiver = Receiver::new(env.clone(), &options, warn)?;
     let admin = Admin::new(flags.connection.connect(env).await?);
-    let payloads = PayloadBuilder::new(admin.client().clone(), flags)?;
+    let payloads = PayloadBuilder::new(admin.client(), flags)?;
+    let queue = prepare(&admin, flags, receiver.url_hash()).await?;
     let jobs = RequestJobs { receiver: Arc::new(receiver), payloads: Arc::new(payloads) };
-    let queue = prepare(&admin, flags).await?;
     let result = worker::run(admin, queue, &flags.worker, &jobs).await;
     jobs.payloads.report_filtered();
     result
 }
 
-/// Configures the share group with `read_committed`, a dead-letter topic, a back-off, the order of each key and a limit of ten
-/// delivery attempts. Settings that the group already has are kept.
-async fn prepare(admin: &Admin<OsEnv>, flags: &PushFlags) -> CommandResult<PreparedQueue> {
+/// Gives the share group `read_committed` and dead letters. A new group also gets a back-off, ten deliveries, which is the most that
+/// brokers allow by default, and the order of each key, without which a retry would arrive after its successors.
+async fn prepare(
+    admin: &Admin<OsEnv>,
+    flags: &PushFlags,
+    url_hash: &str,
+) -> CommandResult<PreparedQueue> {
     let topic = Str::from(&flags.topic);
-    let group = Str::from(flags.group.clone().unwrap_or_else(|| format!("{topic}-push")));
+    let usual_group = format!("{topic}-push");
+    let group = Str::from(flags.group.as_ref().unwrap_or(&usual_group));
     start::partitions(admin, &topic).await?;
-    let settings = WorkerSettings::read(admin, &group).await?;
-    let named = flags.dead_letters.as_ref().and_then(Option::as_deref);
-    setup::set_dead_letters(admin, (&group, &topic), settings.as_ref(), named).await?;
-    setup::set_usual_isolation(admin, &group, settings.as_ref()).await?;
-    let is_new = admin.share_group_offsets(&group).await?.is_empty();
-    if is_new {
-        setup::set_order_by_key(admin, &group, settings.as_ref()).await?;
-        setup::set_ten_deliveries(admin, &group, settings.as_ref()).await?;
+    let mut setup = QueueSetup::usual();
+    match setup::is_new(admin, &group).await? {
+        true => {
+            setup.settings.extend([(ORDER_KEY, "true".into()), (DELIVERY_LIMIT_KEY, "10".into())])
+        }
+        false => setup.settings.retain(|(key, _)| *key == ISOLATION_LEVEL),
     }
-    setup::choose_backoff(admin, &group, settings.as_ref(), flags.worker.backoff, is_new).await?;
-    let settings = WorkerSettings::read(admin, &group).await?;
+    if *group == *usual_group {
+        receiver_claim::claim(admin, &group, url_hash, flags.group.is_some()).await?;
+    }
+    let settings = flags.worker.group_flags.apply(admin, (&group, &topic), Some(setup)).await?;
     Ok(PreparedQueue { group, topic, settings })
 }
 

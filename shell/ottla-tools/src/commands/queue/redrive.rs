@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::admin::Resource;
+use ottla_client::admin::queue_setup::value_in;
 use ottla_client::{
     Admin, ConsumedRecord, Consumer, ConsumerOptions, Delivery, Isolation, OffsetSpec, Producer,
     ProducerOptions, ProducerRecord, TopicPartition,
@@ -22,7 +23,7 @@ use super::super::position::{self, Position};
 use super::super::{ClusterFlags, CommandResult, Failure, consume};
 use super::current_values::CurrentValues;
 use super::originals::OriginalRecords;
-use super::setup::{MESSAGE_BYTES_KEY, number_in, value_in};
+use super::setup::number_in;
 use crate::exit::Exit;
 use crate::output::{self, escape_control};
 
@@ -59,6 +60,10 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &RedriveFlags) -> CommandRes
             escape_control(&group)
         )));
     };
+    if !super::exists(&admin, &topic).await? {
+        output::print("dead letters sent back: 0\n");
+        return Ok(Exit::Done);
+    }
     let topics = Vec::from_iter([topic].into_iter().chain(flags.topic.as_ref().map(Str::from)));
     client.topics(&topics, false).await?;
     let partitions = consume::partitions(client, &topics[..1], &[])?;
@@ -139,7 +144,7 @@ impl RedriveTarget {
         let is_compacted =
             value_in(&settings, "cleanup.policy").is_some_and(|policy| policy.contains("compact"));
         Ok(RedriveTarget {
-            message_bytes_max: number_in(&settings, MESSAGE_BYTES_KEY),
+            message_bytes_max: number_in(&settings, "max.message.bytes"),
             current_values: is_compacted.then(|| CurrentValues::new(admin, topic)).transpose()?,
         })
     }

@@ -1,6 +1,7 @@
 //! `ottla queue reset`: sets the start offsets of a share group.
 
 use clap::Args;
+use ottla_client::admin::queue_setup::QueueSetup;
 use ottla_client::{Admin, Isolation, TopicPartition};
 use ottla_env::Env;
 use ottla_env::os::OsEnv;
@@ -67,7 +68,12 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &ResetFlags) -> CommandResul
     let now_ms = admin.client().env().wall_ms();
     let starts =
         position::find(&admin, &partitions, flags.to, Isolation::ReadUncommitted, now_ms).await?;
+    flags.to.refuse_beyond(&starts, "--topic TOPIC:PARTITION")?;
     if !flags.dry_run {
+        if before.is_empty() {
+            let topic = &partitions[0].topic;
+            super::setup::set_up(&admin, (&name, topic), &QueueSetup::usual()).await?;
+        }
         admin.set_share_group_offsets(&name, &starts).await?;
     }
     let mut table = table::table(&["TOPIC", "PARTITION", "BEFORE", "AFTER"]);
@@ -85,13 +91,6 @@ pub(super) async fn run(admin: Admin<OsEnv>, flags: &ResetFlags) -> CommandResul
         );
     }
     output::print(&flags.output.list(&table, objects));
-    if let Position::Offset(asked @ 1..) = flags.to
-        && let outside @ 1.. = starts.values().filter(|start| **start != asked).count()
-    {
-        output::eprint_line(&format!(
-            "warning: {outside} of the partitions lack this offset and got their nearer end; a time begins with @"
-        ));
-    }
     if flags.dry_run {
         output::eprint_line("nothing was changed: this was a dry run");
     }

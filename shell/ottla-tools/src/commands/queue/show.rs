@@ -169,7 +169,9 @@ async fn live_counts(
 
 async fn count_dead_letters(admin: &Admin<OsEnv>, group: &str, topic: &Str) -> CommandResult<i64> {
     let topics = std::slice::from_ref(topic);
-    admin.client().topics(topics, false).await?;
+    if !super::exists(admin, topic).await? {
+        return Ok(0);
+    }
     let partitions = consume::partitions(admin.client(), topics, &[])?;
     let all = |spec| Vec::from_iter(partitions.iter().map(|one| (one.clone(), spec)));
     let redriven = admin.group_offsets(&super::redrive_group(group)).await?;

@@ -49,6 +49,7 @@ pub(super) async fn set_missing(
     let now_ms = admin.client().env().wall_ms();
     let mut starts =
         position::find(admin, &missing, from, Isolation::ReadUncommitted, now_ms).await?;
+    from.refuse_beyond(&starts, "`ottla queue reset --topic TOPIC:PARTITION`")?;
     // Finding the offsets may have waited for leaders. Check again, so that the progress that another worker has made in the
     // meantime is not overwritten.
     let missing = without_start(admin, group, topic).await?.collect_set();

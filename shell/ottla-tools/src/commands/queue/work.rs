@@ -6,15 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use ottla_client::{Admin, LockedRecord};
+use ottla_client::admin::queue_setup::QueueSetup;
+use ottla_client::{Admin, ConsumedRecord, LockedRecord};
 use ottla_env::os::{JobRunner, JobTimeLimit, OsEnv};
 use ottla_protocol::Str;
 use ottla_webhook::JobOutcome;
 
-use super::setup::{self, WorkerSettings};
+use super::decoder::{DecodedJob, JobDecoder};
+use super::setup;
 use super::start;
 use super::worker::{self, JobKind, PreparedQueue, WorkerFlags};
-use crate::commands::{ClusterFlags, CommandResult, Failure, record_json};
+use crate::commands::registry::RegistryFlags;
+use crate::commands::{ClusterFlags, CommandResult, Failure, Format, record_json};
 use crate::units;
 
 #[derive(Debug, Args)]
@@ -38,9 +41,11 @@ pub struct WorkFlags {
     /// Send SIGKILL so long after the SIGTERM of --time-limit.
     #[arg(long, value_name = "SECONDS", default_value = "10s", value_parser = units::seconds)]
     kill_after: Duration,
-    /// Keep the records that the group gives up in a topic, which is created if it is missing. By default dlq.TOPIC.
-    #[arg(long, value_name = "TOPIC", require_equals = true)]
-    dead_letters: Option<Option<String>>,
+    /// Ask no schema registry: pass keys and values as they are.
+    #[arg(long)]
+    raw: bool,
+    #[command(flatten)]
+    registry: RegistryFlags,
     #[command(flatten)]
     pub(super) connection: ClusterFlags,
     /// The program and its arguments. No shell reads them.
@@ -50,44 +55,55 @@ pub struct WorkFlags {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
 enum JobInput {
-    /// The record's value, byte for byte.
+    /// The record's value: as JSON if it has a schema, and otherwise byte for byte.
     #[default]
     Value,
-    /// A line of JSON with key, value and headers, as `ottla consume -o jsonl` writes it.
+    /// A line of JSON with key, value and headers, as `ottla consume --decode -o jsonl` writes it.
     Jsonl,
 }
 
 pub(super) async fn run(admin: Admin<OsEnv>, flags: &WorkFlags) -> CommandResult {
-    let queue = prepare(&admin, flags).await?;
-    let jobs =
-        CommandJobs { flags, group: queue.group.clone(), runner: Arc::new(JobRunner::start()) };
-    worker::run(admin, queue, &flags.worker, &jobs).await
-}
-
-/// Applies the share group settings that the flags ask for.
-async fn prepare(admin: &Admin<OsEnv>, flags: &WorkFlags) -> CommandResult<PreparedQueue> {
+    let decoder = || JobDecoder::new(admin.client(), &flags.registry, &flags.connection);
+    let decoder = (!flags.raw).then(decoder).transpose()?.map(Arc::new);
     let topic = Str::from(&flags.topic);
     let group = Str::from(flags.group.clone().unwrap_or_else(|| format!("{topic}-workers")));
-    start::partitions(admin, &topic).await?;
-    let mut settings = WorkerSettings::read(admin, &group).await?;
-    if let Some(named) = &flags.dead_letters {
-        setup::set_dead_letters(admin, (&group, &topic), settings.as_ref(), named.as_deref())
-            .await?;
+    start::partitions(&admin, &topic).await?;
+    let setup = setup::is_new(&admin, &group).await?.then(QueueSetup::usual);
+    let settings = flags.worker.group_flags.apply(&admin, (&group, &topic), setup).await?;
+    let runner = Arc::new(JobRunner::start());
+    let jobs = CommandJobs { flags, group: group.clone(), decoder, runner };
+    worker::run(admin, PreparedQueue { group, topic, settings }, &flags.worker, &jobs).await
+}
+
+impl JobInput {
+    /// A value that only seems to name a schema is passed as it is, because many binary files begin with a zero byte.
+    async fn of(
+        self,
+        record: &ConsumedRecord,
+        decoder: Option<&JobDecoder>,
+    ) -> Result<Bytes, JobOutcome> {
+        let (parts, _) = match decoder {
+            Some(decoder) => decoder.decode(record, self == JobInput::Jsonl).await?,
+            None => DecodedJob::default(),
+        };
+        match (self, parts) {
+            (JobInput::Value, [_, Some(value)]) => Ok(value.json.text.into()),
+            (JobInput::Value, _) => Ok(record.value.clone().unwrap_or_default()),
+            (JobInput::Jsonl, parts) => {
+                match record_json::with_decoded(record, &parts, Format::Jsonl) {
+                    Ok(line) => Ok(format!("{}\n", line.trim_end()).into()),
+                    Err(error) => Err(JobOutcome::Reject(error.to_string())),
+                }
+            }
+        }
     }
-    let is_new = admin.share_group_offsets(&group).await?.is_empty();
-    if is_new {
-        setup::set_usual_isolation(admin, &group, settings.as_ref()).await?;
-    }
-    setup::choose_backoff(admin, &group, settings.as_ref(), flags.worker.backoff, is_new).await?;
-    if flags.dead_letters.is_some() {
-        settings = WorkerSettings::read(admin, &group).await?;
-    }
-    Ok(PreparedQueue { group, topic, settings })
 }
 
 struct CommandJobs<'a> {
     flags: &'a WorkFlags,
     group: Str,
+    /// `None` with `--raw`.
+    decoder: Option<Arc<JobDecoder>>,
     runner: Arc<JobRunner>,
 }
 
@@ -95,10 +111,6 @@ impl JobKind for CommandJobs<'_> {
     const NAME: &'static str = "commands";
 
     fn start(&self, record: &LockedRecord) -> impl Future<Output = JobOutcome> + Send + 'static {
-        let input = match self.flags.input {
-            JobInput::Value => record.value.clone().unwrap_or_default(),
-            JobInput::Jsonl => Bytes::from(format!("{}\n", record_json::to_json(record))),
-        };
         let variables = [
             ("OTTLA_QUEUE_GROUP", self.group.to_string()),
             ("OTTLA_QUEUE_TOPIC", record.topic.to_string()),
@@ -111,7 +123,14 @@ impl JobKind for CommandJobs<'_> {
         let command = self.flags.command.clone();
         let reject_on = self.flags.reject_on.clone();
         let runner = Arc::clone(&self.runner);
+        let form = self.flags.input;
+        let decoder = self.decoder.clone();
+        let record = ConsumedRecord::clone(record);
         async move {
+            let input = match form.of(&record, decoder.as_deref()).await {
+                Ok(input) => input,
+                Err(outcome) => return outcome,
+            };
             let cannot_run = |cause: String| {
                 let text = format!("cannot run {}: {cause}", command[0].to_string_lossy());
                 JobOutcome::Fatal { cause, failure: Failure::Other(text) }

@@ -12,14 +12,13 @@ use ottla_protocol::{Str, Uuid};
 use ottla_webhook::{Dispatcher, JobOutcome};
 use tokio::sync::mpsc;
 
-use super::setup::WorkerSettings;
+use super::setup::{GroupFlags, WorkerSettings};
 use super::start;
 use super::tally::AckTally;
 use crate::commands::position::Position;
 use crate::commands::{CommandResult, Failure};
 use crate::exit::Exit;
 use crate::output::{self, escape_control};
-use crate::units;
 
 mod acknowledging;
 mod pausing;
@@ -34,11 +33,10 @@ pub(super) struct WorkerFlags {
     /// Records to work on at the same time.
     #[arg(short = 'j', long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=500))]
     jobs: u16,
-    /// Set the group's pause after a record's first failure; each further pause is twice as long. A new group gets 1s.
-    #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
-    pub(super) backoff: Option<Duration>,
-    /// Stop when the group has finished all records instead of waiting for more. The exit code is 1 if a record failed at
-    /// its last delivery, and the group keeps no dead letters. It also fails if the topic is deleted, or if a signal stops it.
+    #[command(flatten)]
+    pub(super) group_flags: GroupFlags,
+    /// Stop when the group has finished all records instead of waiting for more. The exit code is 1 if the group has
+    /// given up a record, and keeps no dead letters. It also fails if the topic is deleted, or if a signal stops it.
     #[arg(short, long)]
     exit: bool,
     /// Stop after this many deliveries.
@@ -206,7 +204,7 @@ impl<J: JobKind> Worker<'_, J> {
 
     fn start_waiting(&mut self) {
         if self.ending.is_some() {
-            return self.release_waiting();
+            return self.give_back_waiting();
         }
         while self.free_slots() > 0
             && let Some((number, record)) =
@@ -327,7 +325,7 @@ impl<J: JobKind> Worker<'_, J> {
         // would lose a delivery attempt.
         let mut arrived = self.consumer.take_arrived();
         for record in arrived.split_off(self.records_left().min(arrived.len())) {
-            self.release(record, "this worker stops");
+            self.consumer.give_back(record);
         }
         self.take(arrived);
         self.env.sleep(BUSY_POLL).await;
@@ -351,10 +349,10 @@ impl<J: JobKind> Worker<'_, J> {
     /// Keeps the locks of the records in progress, and leaves all other records to the other workers.
     async fn drain(&mut self) -> CommandResult<()> {
         self.leave();
-        // Release the records of a fetch that was still in flight. Errors are ignored, because the worker does not want those
+        // Give back the records of a fetch that was still in flight. Errors are ignored, because the worker does not want those
         // records.
         for record in self.consumer.poll(IDLE_POLL).await.unwrap_or_default() {
-            self.release(record, "this worker stops");
+            self.consumer.give_back(record);
         }
         Ok(())
     }

@@ -49,6 +49,7 @@ pub(super) async fn run(
                     call,
                     "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
                 );
+                call.fail_at_end();
             }
             Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => {
                 return Err(error.into());
@@ -159,6 +160,7 @@ pub(crate) async fn plan_for(
             let own = [None, Some(group.to_string())].map(|of| lines.get(&of));
             if own == [None, None] {
                 say!(call, "\nError: No reset plan for {} found", escape_control(group));
+                call.fail_at_end();
             }
             own.into_iter().flatten().flatten().cloned().collect_map()
         }

@@ -164,3 +164,20 @@ fn no_take_costs_a_delivery_while_the_schemas_are_away() {
         client.send("POST", "/queues/g/take", r#"{"topic":"jobs","format":"binary"}"#).expect(200);
     assert_eq!([&raw["jobs"][0]["offset"], &raw["jobs"][0]["delivery"]], [1, 1]);
 }
+
+#[test]
+fn a_new_group_keeps_dead_letters_and_is_not_deleted_while_a_worker_holds_a_job() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.create_topic(&client, "jobs", 1);
+    write_numbers(&client, "jobs", 0..1, 1);
+    let jobs = take(&client, 1, 5000);
+    let folder = crate::node::Folder::new();
+    let address = format!("-b{}", node.node.address);
+    let refused =
+        crate::node::finish(crate::node::ottla(&folder).args(["group", "delete", "g", &address]));
+    assert!(refused.code != Some(0) && refused.err.contains("over HTTP"), "{refused:?}");
+    acknowledge(&client, &json!({"reject": [jobs[0]["id"]]}), 200);
+    node.run("consume dlq.jobs -n 1");
+    node.run("group delete g");
+}

@@ -277,3 +277,22 @@ fn a_setting_gives_all_spellings_of_a_json_key_one_form() {
         assert_eq!(node.run("consume t -e -f %k%v"), format!("{stored}[ 1 ]").repeat(2));
     }
 }
+
+#[test]
+fn a_new_key_among_numbers_is_a_number_and_renames_no_other() {
+    let node = WebNode::start(&[]);
+    let client = node.client();
+    node.run("topic create stock -c cleanup.policy=compact");
+    // These are the ints 7 and 1650549605, whose bytes spell "bake".
+    for key in ["AAAABw==", "YmFrZQ=="] {
+        let path = format!("/topics/stock/keys/{key}?key_format=binary");
+        assert_eq!(client.send("PUT", &path, "5").status, 204);
+    }
+    let statuses = ["42", "tea", "4294967296"]
+        .map(|key| client.send("PUT", &format!("/topics/stock/keys/{key}"), "1").status);
+    assert_eq!(statuses, [204, 422, 422]);
+    let listed = client.get("/topics/stock/keys").expect(200);
+    let names =
+        Vec::from_iter(listed["records"].as_array().unwrap().iter().map(|one| &one["key_text"]));
+    assert_eq!(names, ["7", "42", "1650549605"]);
+}

@@ -1,23 +1,20 @@
 //! Makes the body of a request from a record: decodes it by its schema, and applies the filter.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use clap::ValueEnum;
 use ottla_client::{Client, ConsumedRecord};
 use ottla_env::os::OsEnv;
-use ottla_env::{Env as _, MonoTime};
 use ottla_table::filter::{FilterVerdict, RecordFilter};
-use ottla_webhook::{JobOutcome, RequestBody, ServiceFailureKind};
-use parking_lot::Mutex;
+use ottla_webhook::{JobOutcome, RequestBody};
 use serde::de::IgnoredAny;
 
 use super::PushFlags;
-use crate::commands::decoding::{DecodedPart, JsonStyleFlag, RecordDecoder};
+use crate::commands::decoding::DecodedPart;
 use crate::commands::filtering::with_view;
-use crate::commands::registry::{RegistryFinder, RegistryFlags};
-use crate::commands::{ClusterFlags, CommandResult, Format, record_json};
+use crate::commands::queue::decoder::{DecodedJob, JobDecoder};
+use crate::commands::{CommandResult, Format, record_json};
 use crate::output::{self, escape_control};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
@@ -32,39 +29,24 @@ pub(super) enum PayloadForm {
 pub(super) struct PayloadBuilder {
     form: PayloadForm,
     filter: Option<RecordFilter>,
-    /// Whether the key and the value need their schemas.
-    decoded_parts: [bool; 2],
-    /// After some failures a decoder stops using its registry. It is then set to `None`, and the next job creates a new one.
-    decoder: tokio::sync::Mutex<Option<RecordDecoder>>,
-    /// The next time at which the decoder forgets which schema ids were unknown. A worker runs for months, and a schema may be
-    /// registered after the first record with its id was read.
-    forgets_unknown_at: Mutex<MonoTime>,
-    client: Client<OsEnv>,
-    registry: RegistryFlags,
-    connection: ClusterFlags,
+    needs_key: bool,
+    /// `None` with `--raw`.
+    decoder: Option<JobDecoder>,
     /// The number of records that the filter has excluded. They are accepted without a request.
     filtered: AtomicU64,
 }
 
 impl PayloadBuilder {
-    pub(super) fn new(client: Client<OsEnv>, flags: &PushFlags) -> CommandResult<PayloadBuilder> {
+    pub(super) fn new(client: &Client<OsEnv>, flags: &PushFlags) -> CommandResult<PayloadBuilder> {
         let reads_key = flags.filter.as_ref().is_some_and(|filter| filter.reads()[0]);
-        let needs_key = reads_key || flags.input == PayloadForm::Jsonl;
-        let mut builder = PayloadBuilder {
+        let decoder = || JobDecoder::new(client, &flags.registry, &flags.connection);
+        Ok(PayloadBuilder {
             form: flags.input,
             filter: flags.filter.clone(),
-            decoded_parts: [needs_key && !flags.raw, !flags.raw],
-            decoder: tokio::sync::Mutex::default(),
-            forgets_unknown_at: Mutex::default(),
-            client,
-            registry: flags.registry.clone(),
-            connection: flags.connection.clone(),
+            needs_key: reads_key || flags.input == PayloadForm::Jsonl,
+            decoder: (!flags.raw).then(decoder).transpose()?,
             filtered: AtomicU64::new(0),
-        };
-        if !flags.raw {
-            *builder.decoder.get_mut() = Some(builder.new_decoder()?);
-        }
-        Ok(builder)
+        })
     }
 
     /// Builds the body of the HTTP request for a record.
@@ -72,10 +54,14 @@ impl PayloadBuilder {
     /// # Errors
     /// If no request is to be sent for this record, the error is the outcome of its job.
     pub(super) async fn build(&self, record: &ConsumedRecord) -> Result<RequestBody, JobOutcome> {
-        let parts = self.decode(record).await.map_err(|failure| {
-            let cause = format!("{} (--raw asks no registry)", failure.text());
-            JobOutcome::failed(ServiceFailureKind::Unreachable, cause)
-        })?;
+        let (parts, fault) = match &self.decoder {
+            Some(decoder) => decoder.decode(record, self.needs_key).await?,
+            None => DecodedJob::default(),
+        };
+        if let Some(fault) = fault {
+            let cause = format!("{} (--raw sends the bytes)", escape_control(&fault));
+            return Err(JobOutcome::Reject(cause));
+        }
         self.apply_filter(record, &parts)?;
         if self.form == PayloadForm::Jsonl || record.value.is_none() {
             let line = record_json::with_decoded(record, &parts, Format::Jsonl);
@@ -100,33 +86,6 @@ impl PayloadBuilder {
         if count > 0 {
             output::eprint_line(&format!("note: {count} accepted unsent: the filter is false"));
         }
-    }
-
-    fn new_decoder(&self) -> CommandResult<RecordDecoder> {
-        let env = self.client.env().clone();
-        let registry = RegistryFinder::new(env, &self.registry, &self.connection)?;
-        Ok(RecordDecoder::new(registry, self.client.clone(), JsonStyleFlag::Plain, true))
-    }
-
-    async fn decode(&self, record: &ConsumedRecord) -> CommandResult<[Option<DecodedPart>; 2]> {
-        if !self.decoded_parts.contains(&true) {
-            return Ok([None, None]);
-        }
-        let mut slot = self.decoder.lock().await;
-        let mut decoder = match slot.take() {
-            Some(decoder) => decoder,
-            None => self.new_decoder()?,
-        };
-        let now = self.client.env().now();
-        if now >= *self.forgets_unknown_at.lock() {
-            *self.forgets_unknown_at.lock() = now + Duration::from_secs(1);
-            decoder.forget_unknown();
-        }
-        let [needs_key, needs_value] = self.decoded_parts;
-        let parts =
-            decoder.decode(record, [needs_key || record.value.is_none(), needs_value]).await?;
-        *slot = Some(decoder);
-        Ok(parts)
     }
 
     /// A record that the filter cannot judge may be one that the receiver needs, so it becomes a dead letter. A tombstone has no

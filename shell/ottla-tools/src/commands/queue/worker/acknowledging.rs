@@ -42,7 +42,7 @@ impl<J: JobKind> Worker<'_, J> {
                 self.watch_outage();
             }
             JobOutcome::Fatal { cause, failure } => {
-                self.release(record, &cause);
+                self.give_back(vec![record], &cause);
                 self.ending = Some(Err(failure));
             }
         }
@@ -104,7 +104,7 @@ impl<J: JobKind> Worker<'_, J> {
     }
 
     /// Releases a record, and says whether it will be delivered again.
-    pub(super) fn release(&mut self, record: LockedRecord, cause: &str) {
+    fn release(&mut self, record: LockedRecord, cause: &str) {
         let verdict = match self.settings.as_ref().and_then(|settings| settings.delivery_limit) {
             Some(limit) if record.delivery_count() >= limit => {
                 self.tally.expect_end(&record);
@@ -117,32 +117,26 @@ impl<J: JobKind> Worker<'_, J> {
         self.consumer.release_with_reason(record, cause);
     }
 
-    pub(super) fn release_waiting(&mut self) {
+    pub(super) fn give_back_waiting(&mut self) {
         let outage = self.dispatcher.outage.as_ref().map(|outage| outage.cause.as_str());
         let cause = match outage.or(self.dispatcher.postponed().map(|(_, cause)| cause)) {
             Some(cause) => format!("this worker stops while records wait: {cause}"),
             None => "this worker stops".to_owned(),
         };
         let records = self.dispatcher.remove_if(|_| true);
-        self.release_all(records, &cause);
+        self.give_back(records, &cause);
     }
 
-    /// An outage holds hundreds of records. So after the first few, only those get a line that may be given up.
-    pub(super) fn release_all(&mut self, records: Vec<LockedRecord>, cause: &str) {
+    /// Gives back records that have not failed, which costs them no delivery. An outage holds hundreds, so only a few get a line.
+    pub(super) fn give_back(&mut self, records: Vec<LockedRecord>, cause: &str) {
         const LINES_MAX: usize = 5;
-        let limit = self.settings.as_ref().and_then(|settings| settings.delivery_limit);
-        let mut further = 0;
-        for (index, record) in records.into_iter().enumerate() {
-            if index >= LINES_MAX && limit.is_some_and(|limit| record.delivery_count() < limit) {
-                further += 1;
-                self.consumer.release(record);
-            } else {
-                self.release(record, cause);
-            }
+        for record in records.iter().take(LINES_MAX) {
+            output::eprint_line(&format!("{}: {cause}; released", describe_record(record)));
         }
-        if further > 0 {
+        if let further @ 1.. = records.len().saturating_sub(LINES_MAX) {
             output::eprint_line(&format!("{further} further records: {cause}; released"));
         }
+        records.into_iter().for_each(|record| self.consumer.give_back(record));
     }
 
     /// Returns the end of the message about a record that is given up. It says whether the record goes to a dead-letter topic.

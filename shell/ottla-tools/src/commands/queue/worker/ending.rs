@@ -33,7 +33,7 @@ impl<J: JobKind> Worker<'_, J> {
             task.abort();
             // The job must be dead before another worker gets its record.
             let _stopped = task.await;
-            self.release(record, "killed");
+            self.give_back(vec![record], "killed");
         }
         self.ending = Some(Ok(Exit::Interrupted));
     }
@@ -41,7 +41,7 @@ impl<J: JobKind> Worker<'_, J> {
     /// Leaves the group, and prints the summary. A run with `--exit` or `-n` fails if it has dropped a record, or if the service has
     /// called a long run of records invalid.
     pub(super) async fn finish(mut self, given_up_before: Option<u64>) -> CommandResult {
-        self.release_waiting();
+        self.give_back_waiting();
         let invalid_run = self.invalid_run.take();
         let Worker { flags, admin, group, topic, settings, consumer, mut tally, ending, .. } = self;
         tally.count(&consumer.close().await);
@@ -58,7 +58,7 @@ impl<J: JobKind> Worker<'_, J> {
         }
         let dropped = match &settings {
             Some(settings) if settings.dead_letter_topic().is_some() => 0,
-            Some(settings) if settings.delivery_limit.is_some() => tally.given_up,
+            Some(settings) if settings.delivery_limit.is_some() => tally.given_up + tally.rejected,
             _ => others,
         };
         let fault = (dropped > 0).then(|| format!("{dropped} records were given up"));

@@ -22,7 +22,7 @@ impl<J: JobKind> Worker<'_, J> {
         } else if outage.take_report(now) {
             let since = if seconds == 0 { String::new() } else { format!(" for {seconds} s") };
             output::eprint_line(&format!(
-                "warning: paused{since}: {}; the records lose no delivery while this worker keeps them",
+                "warning: paused{since}: {}; the records lose no delivery",
                 outage.cause
             ));
         }
@@ -43,7 +43,7 @@ impl<J: JobKind> Worker<'_, J> {
 
     /// Releases the records of a lasting outage if the group has another member, whose service may work.
     ///
-    /// A release uses up a delivery attempt, and that member may fail too. So a record keeps half of its attempts.
+    /// With Apache Kafka a release uses up a delivery attempt, and that member may fail too. So a record keeps half of its attempts.
     /// Otherwise two workers would pass them to and fro until the group gives them up.
     pub(super) async fn hand_over(&mut self) {
         let now = self.env.now();
@@ -73,11 +73,11 @@ impl<J: JobKind> Worker<'_, J> {
         }
         let records = self.dispatcher.remove_if(may_be_released);
         self.taken -= records.len();
-        self.release_all(records, "left to the other workers");
+        self.give_back(records, "left to the other workers");
     }
 }
 
-/// A shorter outage, such as a restart of the service, costs no record a delivery attempt.
+/// A shorter outage, such as a restart of the service, moves no record.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(10);
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(3);
 /// The time for which the worker stays out of the group afterwards. The others get its partitions with their next heartbeat.
