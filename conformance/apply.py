@@ -149,7 +149,7 @@ def three_nodes_start_at_once(folder):
         assert health.returncode == 1 and "604800000 -> 86400000" in health.stdout, health.stdout
 
         ottla(f"topic delete spare -b {address}")
-        ottla(f"topic alter orders -c retention.ms=1d -c segment.ms=2h -b {address}")
+        ottla(f"topic alter orders -c retention.ms=1d -c segment.ms=2h --allow-data-loss -b {address}")
         until("the node has compared again", lambda: "7200000 -> 3600000" in attempt(f"cluster health -b {address}").stdout)
         assert "spare" not in export() and "7200000" in export(), "the node has undone a change"
         ottla(f"apply {file} -b {address}")

@@ -80,7 +80,7 @@ def create_topic_again(life: Life, dice: random.Random) -> None:
 
 def erase_key(life: Life, dice: random.Random) -> None:
     """The key and its tombstone leave the log. The backup may miss the tombstone."""
-    life.command("config set delete.retention.ms=100 --topic table")
+    life.command("config set delete.retention.ms=100 --topic table --allow-data-loss")
     time.sleep(3 + dice.random() * 3)
     life.command("config unset delete.retention.ms --topic table")
 

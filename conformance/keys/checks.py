@@ -107,7 +107,7 @@ def records_do_not_outlive_retention(scene: Scene) -> None:
     scene.write({"old": 1})
     assert scene.answer("old") == 1
     with scene.stream().until("ready") as stream:
-        scene.run(f"config set retention.ms=100 --topic {scene.topic}")
+        scene.run(f"config set retention.ms=100 --topic {scene.topic} --allow-data-loss")
         until("the record is deleted", lambda: offsets(scene.address, scene.topic, "earliest") == [1])
         assert scene.answer("old") == 404
         assert stream.until({}).names == ["reset", "message", "ready", "gone"]
@@ -288,7 +288,7 @@ def a_topic_that_is_created_again_starts_empty(scene: Scene) -> None:
         stream.until("failure")
     scene.create("-p 1 -c cleanup.policy=compact")
     assert scene.answer("old") == 404
-    scene.run(f"topic alter {scene.topic} -p 2")
+    scene.run(f"topic alter {scene.topic} -p 2 --allow-data-loss")
     scene.run(f"produce {scene.topic} -p 1 -K :", "new:2\n")
     until("the node knows the partition", lambda: scene.web.get(f"/topics/{scene.topic}/keys?partition=1")[0] == 200)
     assert scene.answer("new") == 2
