@@ -66,7 +66,9 @@ def lowered_retention(stage: Stage) -> None:
     stage.ledger.write("events", 4, 29 * MIB, BULK_RECORD_BYTES)
     # The balancer gets the time to see the partitions at their largest.
     time.sleep(4 * BALANCER_INTERVAL_SECONDS)
-    if stage.command(f"topic alter events -c retention.bytes={MIB}"):
+    # Kafka's script needs no confirmation, so the same words work with each release.
+    shortening = f"--alter --topic events --add-config retention.bytes={MIB}"
+    if stage.command(f"kafka-configs --bootstrap-server {cluster.bootstrap} {shortening}"):
         wait_until("retention has freed the disks", lambda: max(map(disks.used_share, stage.disks.values())) < 0.45)
     remove_fourth_node(stage)
 

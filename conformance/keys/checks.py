@@ -274,7 +274,7 @@ def one_stream_has_several_topics_and_resumes(scene: Scene) -> None:
     with Stream(scene.nodes[0], f"/events?topics={scene.topic},{logs[0]}&from=state").until("ready") as stream:
         scene.write({"news": 2}, logs[0])
         stream.until({"state": 1, "news": 2})
-        scene.run(f"config set cleanup.policy=compact --topic {logs[0]}")
+        scene.run(f"config set cleanup.policy=compact --topic {logs[0]} --allow-data-loss")
         assert "uncompacted" in stream.until("failure").names
 
 

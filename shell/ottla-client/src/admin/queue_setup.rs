@@ -68,7 +68,7 @@ impl<E: Env> Admin<E> {
                 }
             };
             if let Some(named) = named {
-                let name = self.provide_dead_letter_topic(&group, topic, named).await?;
+                let name = self.provide_dead_letter_topic(&group, topic, named, known).await?;
                 if known != Some(&name) {
                     changes.push(set(DEAD_LETTER_TOPIC, &name));
                     changes.push(set("errors.deadletterqueue.copy.record.enable", "true"));
@@ -117,10 +117,18 @@ impl<E: Env> Admin<E> {
         group: &Resource,
         source: &Str,
         named: Option<&Str>,
+        known: Option<&Str>,
     ) -> Result<Str> {
         if !self.supports_dead_letters().await? {
             let text = "this cluster keeps no dead letters until you run `kafka-features upgrade --feature share.version=2`";
             return Err(Error::Invalid(text.to_owned()));
+        }
+        // A group that is set up needs no further right. But a move to another cluster may have copied its setting without the topic.
+        if let Some(known) = known.filter(|_| named == known) {
+            match self.client.topics(from_ref(known), false).await {
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                _ => return Ok(known.clone()),
+            }
         }
         let broker = Resource::Broker(self.client.cluster().brokers.keys().next().copied());
         let of_broker = self.settings_if_allowed(&broker).await?;
