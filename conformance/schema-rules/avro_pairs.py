@@ -10,7 +10,8 @@ PRIMITIVES = ["null", "boolean", "int", "long", "float", "double", "bytes", "str
 LOGICAL = [
     {"type": "int", "logicalType": "date"},
     {"logicalType": "decimal", "type": "bytes", "precision": 100, "scale": 2},
-    {"type": "bytes", "logicalType": "decimal", "precision": 100, "scale": 4},
+    # Avro's library ignores a change of the scale, which Ottla refuses.
+    {"type": "bytes", "logicalType": "decimal", "precision": 100, "scale": 2},
     {"avro.java.string": "String", "type": "string"},
     {"type": "long"},
 ]

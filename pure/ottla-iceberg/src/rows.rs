@@ -101,23 +101,24 @@ impl<'a> RowEncoder<'a> {
 
     /// A field of the records whose name differs only in case from a part of one of these paths.
     pub fn field_in_other_case(&self, paths: &[String]) -> Option<String> {
-        fn find(json: &serde_json::Value, names: &[&str]) -> Option<String> {
+        fn find(json: &serde_json::Value, path: &str) -> Option<String> {
             if let Some(items) = json.as_array() {
-                return items.iter().find_map(|item| find(item, names));
+                return items.iter().find_map(|item| find(item, path));
             }
-            let members = json.as_object()?;
-            members.iter().find_map(|(key, inner)| {
-                let is_meant =
-                    |name: &&str| name.eq_ignore_ascii_case(key) && !members.contains_key(*name);
-                names.iter().any(is_meant).then(|| key.clone()).or_else(|| find(inner, names))
-            })
+            let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+            let name = name.trim_end_matches("[]");
+            match json.get(name) {
+                Some(inner) => find(inner, rest),
+                None => {
+                    json.as_object()?.keys().find(|key| key.eq_ignore_ascii_case(name)).cloned()
+                }
+            }
         }
-        let names = Vec::from_iter(paths.iter().flat_map(|path| path.split(['.', '[', ']', '"'])));
-        let rows = if names.is_empty() { 0 } else { self.records.count() };
+        let rows = if paths.is_empty() { 0 } else { self.records.count() };
         let values = (0..rows).filter_map(|index| self.records.get(index).value);
         values
             .filter_map(|value| serde_json::from_slice(value).ok())
-            .find_map(|json| find(&json, &names))
+            .find_map(|json| paths.iter().find_map(|path| find(&json, path)))
     }
 
     pub fn is_done(&self) -> bool {

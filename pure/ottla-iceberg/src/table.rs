@@ -82,6 +82,7 @@ impl TableState {
         // Some engines show the columns of the current snapshot.
         let snapshot_schema = metadata.snapshots.last().map(|snapshot| snapshot.schema_id);
         let needs_snapshot = std::mem::take(&mut metadata.has_format_1)
+            || self.metadata.location != location
             || !added.is_empty()
             || snapshot_schema != Some(metadata.schema().schema_id);
         let objects =

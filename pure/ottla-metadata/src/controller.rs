@@ -282,8 +282,12 @@ impl Controller {
                 soft.disks_ignore_case |= DiskIgnoresCase::is_among(fields);
                 let mut decision = heartbeat::heartbeat(image, soft, now_ms, &request);
                 if decision.records.is_empty() {
-                    decision.records =
-                        min_isr::raise(image, soft, WantedMinInsyncReplicas::among(fields));
+                    decision.records = min_isr::follow_file(
+                        image,
+                        soft,
+                        request.broker_id,
+                        WantedMinInsyncReplicas::among(fields),
+                    );
                 }
                 decision
             }

@@ -144,15 +144,14 @@ pub(crate) fn partition(
 fn configs(image: &MetadataImage, records: &mut Vec<MetadataRecord>) {
     for (resource, settings) in image.configs.iter() {
         records.extend(settings.iter().map(|(name, value)| {
-            let is_marked = image.configs.is_min_isr_automatic
-                && resource.is_all_brokers()
-                && name == MIN_INSYNC_REPLICAS;
+            let is_min_isr = resource.is_all_brokers() && name == MIN_INSYNC_REPLICAS;
+            let mark = image.configs.min_isr_source.filter(|_| is_min_isr);
             ConfigRecord {
                 resource_type: resource.resource_type.code(),
                 resource_name: Str::copy_from(&resource.name),
                 name: Str::copy_from(name),
                 value: Some(Str::copy_from(value)),
-                unknown_tagged_fields: Vec::from_iter(is_marked.then(StoredByController::field)),
+                unknown_tagged_fields: Vec::from_iter(mark.map(StoredByController::field)),
             }
             .into()
         }));

@@ -416,7 +416,8 @@ fn time_of(record: &RecordRef<'_>, rule: &TimeRule, since_ms: Option<i64>) -> (O
     let header = rule.header.as_ref().and_then(|name| {
         record.headers().filter(|(key, _)| *key == name.as_bytes()).last().map(|(_, value)| value)
     });
-    let named = header.flatten().and_then(|text| time_ms(str::from_utf8(text).ok()?));
+    let header = header.flatten().filter(|text| !text.is_empty());
+    let named = header.and_then(|text| time_ms(str::from_utf8(text).ok()?));
     let fixed = since_ms.zip(rule.after_ms).map(|(since, after)| since.saturating_add(after));
     (named.or(fixed), header.is_some() && named.is_none())
 }

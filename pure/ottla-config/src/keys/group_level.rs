@@ -115,6 +115,9 @@ keys! {
         /// Hashes of URLs, which `ottla queue push` stores. Without `-g`, it refuses any URL but that of the first.
         push_url_hashes: Vec<String> = "", Check::Any, "ottla.share.push.url.hashes",
             ClusterWide, Medium internal;
+        /// Whether nodes create the group's dead-letter topic if its name is the prefix and that of a topic, as `dlq.jobs` is.
+        dead_letters_provide_topic: bool = "false", Check::Any,
+            "ottla.share.dead.letters.provide.topic", ClusterWide, Medium internal;
         /// Whether a dead letter has the key, the value and the headers of its record.
         dead_letters_keep_headers: bool = "false", Check::Any,
             "ottla.share.dead.letters.keep.headers", ClusterWide, Medium internal;

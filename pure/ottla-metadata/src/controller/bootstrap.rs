@@ -20,7 +20,8 @@ pub(super) fn handle(
     formatted: Vec<MetadataRecord>,
 ) -> ControllerDecision {
     if !image.features.is_empty() {
-        let records = min_isr::raise(image, soft, image.configs.unmet_min_isr(&soft.config));
+        let wanted = image.configs.min_isr_to_store(&soft.config, soft.node_id);
+        let records = min_isr::follow_file(image, soft, soft.node_id, wanted);
         return ControllerDecision { records, reply: ControllerReply::Done };
     }
     let (levels, others): (Vec<_>, Vec<_>) =

@@ -163,7 +163,7 @@ fn decide(
     let mut known = Overrides::clone(current);
     // A user who stores the value that the controller has chosen makes it her own, and that takes a record.
     let is_named = alterations.iter().any(|one| one.name == MIN_INSYNC_REPLICAS);
-    if is_named && resource.is_all_brokers() && image.configs.is_min_isr_automatic {
+    if is_named && resource.is_all_brokers() && image.configs.min_isr_source.is_some() {
         known.insert(MIN_INSYNC_REPLICAS.to_owned(), String::new());
     }
     Ok(difference(&resource, &known, &next, asked))

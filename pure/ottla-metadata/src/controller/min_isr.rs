@@ -25,7 +25,7 @@ pub(super) fn set_for_whole_cluster(
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     if !image.configs.all_brokers().contains_key(MIN_INSYNC_REPLICAS) {
-        records.push(automatic(soft.config.topic_defaults.min_insync_replicas));
+        records.push(automatic(soft.config.topic_defaults.min_insync_replicas, -1));
     }
     let own = image.configs.iter().filter(|(resource, settings)| {
         resource.resource_type == ResourceType::Broker
@@ -36,23 +36,22 @@ pub(super) fn set_for_whole_cluster(
     records
 }
 
-/// Raises a value that the controller has stored by itself to the one in a controller's file. Otherwise a setting that is added to
+/// Lets a value that the controller has stored by itself follow the file of the controller `node_id`. Otherwise a setting that is added to
 /// the files after the first start would have no effect. A value that a user has stored stays.
-pub(super) fn raise(
+pub(super) fn follow_file(
     image: &MetadataImage,
     soft: &ControllerSoftState,
+    node_id: i32,
     wanted: Option<i32>,
 ) -> Vec<MetadataRecord> {
-    let configs = &image.configs;
-    let raised =
-        wanted.filter(|wanted| configs.is_min_isr_automatic && configs.is_min_isr_below(*wanted));
-    let mut records = Vec::from_iter(raised.map(automatic));
+    let wanted = wanted.filter(|wanted| image.configs.follows_min_isr(node_id, *wanted));
+    let mut records = Vec::from_iter(wanted.map(|wanted| automatic(wanted, node_id)));
     forget_eligible(image, soft, &mut records);
     records
 }
 
-fn automatic(value: i32) -> MetadataRecord {
-    let unknown_tagged_fields = vec![StoredByController::field()];
+fn automatic(value: i32, source: i32) -> MetadataRecord {
+    let unknown_tagged_fields = vec![StoredByController::field(source)];
     ConfigRecord { unknown_tagged_fields, ..set("", Some(value.to_string().into())) }.into()
 }
 

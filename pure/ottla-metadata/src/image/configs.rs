@@ -74,8 +74,8 @@ pub struct Configs {
     by_resource: SharedMap<ConfigResource, Arc<Overrides>>,
     /// Returned for a resource without settings, so that a lookup allocates nothing.
     none: Arc<Overrides>,
-    /// The cluster's `min.insync.replicas` was stored by the controller, and by no user.
-    pub is_min_isr_automatic: bool,
+    /// The cluster's `min.insync.replicas` was stored by the controller, and by no user. This is the node whose file has raised it, or -1.
+    pub min_isr_source: Option<i32>,
 }
 
 /// The key whose value for the whole cluster the controller stores by itself.
@@ -117,7 +117,7 @@ impl Configs {
             .ok_or(ReplayError::UnknownResourceType(record.resource_type))?;
         let resource = ConfigResource { resource_type, name: record.resource_name.to_string() };
         if resource.is_all_brokers() && record.name == *MIN_INSYNC_REPLICAS {
-            self.is_min_isr_automatic = StoredByController::is_among(&record.unknown_tagged_fields);
+            self.min_isr_source = StoredByController::among(&record.unknown_tagged_fields);
         }
         match &record.value {
             Some(value) => {
@@ -145,16 +145,32 @@ impl Configs {
 
     /// The `min.insync.replicas` in a node's file, if it is above the value that is stored for the cluster, and so has no effect.
     pub fn unmet_min_isr(&self, config: &BrokerConfig) -> Option<i32> {
-        let wanted = config.layers.fixed(MIN_INSYNC_REPLICAS)?.value.trim().parse().ok()?;
-        self.is_min_isr_below(wanted).then_some(wanted)
+        min_isr_in_file(config)
+            .filter(|wanted| self.stored_min_isr().is_some_and(|stored| stored < *wanted))
     }
 
-    pub(crate) fn is_min_isr_below(&self, wanted: i32) -> bool {
-        let stored = self.all_brokers().get(MIN_INSYNC_REPLICAS);
-        stored.is_some_and(|text| text.trim().parse().is_ok_and(|stored: i32| stored < wanted))
+    /// The `min.insync.replicas` in the file of this controller, if it is to replace the stored value.
+    pub fn min_isr_to_store(&self, config: &BrokerConfig, node_id: i32) -> Option<i32> {
+        min_isr_in_file(config).filter(|wanted| self.follows_min_isr(node_id, *wanted))
+    }
+
+    /// Any controller's file raises a value that no user has stored. Only the file that has raised it lowers it, so that a typing
+    /// mistake can be corrected, and different files do not make it change back and forth.
+    pub(crate) fn follows_min_isr(&self, node_id: i32, wanted: i32) -> bool {
+        let known = self.min_isr_source.zip(self.stored_min_isr());
+        known
+            .is_some_and(|(source, stored)| wanted > stored || wanted < stored && source == node_id)
+    }
+
+    fn stored_min_isr(&self) -> Option<i32> {
+        self.all_brokers().get(MIN_INSYNC_REPLICAS)?.trim().parse().ok()
     }
 
     pub(super) fn remove_resource(&mut self, resource: &ConfigResource) {
         self.by_resource.remove(resource);
     }
+}
+
+fn min_isr_in_file(config: &BrokerConfig) -> Option<i32> {
+    config.layers.fixed(MIN_INSYNC_REPLICAS)?.value.trim().parse().ok()
 }

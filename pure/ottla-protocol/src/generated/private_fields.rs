@@ -451,7 +451,8 @@ impl FieldContent for SlowBroker {
     }
 }
 
-/// The controller has stored this `min.insync.replicas` of the cluster by itself, so it is nobody's choice, and may be raised.
+/// The controller has stored this `min.insync.replicas` of the cluster by itself, so it may be raised. The number is the node whose
+/// file has raised it and may lower it again, or -1.
 #[derive(Debug)]
 pub enum StoredByController {}
 
@@ -459,17 +460,17 @@ impl StoredByController {
     pub const TAG: u32 = 10065;
 
     #[inline]
-    pub fn field() -> RawTaggedField {
-        RawTaggedField { tag: Self::TAG, data: Default::default() }
+    pub fn field(value: i32) -> RawTaggedField {
+        content::field(Self::TAG, &[value])
     }
 
     #[inline]
-    pub fn is_among(fields: &[RawTaggedField]) -> bool {
-        content::find(fields, Self::TAG).is_some()
+    pub fn among(fields: &[RawTaggedField]) -> Option<i32> {
+        FieldContent::take(&mut content::find(fields, Self::TAG)?)
     }
 }
 
-/// The `min.insync.replicas` in the file of a node that is also a controller, while it is above a value with `StoredByController`.
+/// The `min.insync.replicas` in the file of a node that is also a controller, while it would change a value with `StoredByController`.
 #[derive(Debug)]
 pub enum WantedMinInsyncReplicas {}
 

@@ -119,7 +119,7 @@ fn every_rule_holds_alone_and_inside_a_union_an_array_and_a_map() {
         (fixed("F", r#""size":1"#), fixed("F", r#""size":2"#), "FIXED_SIZE_MISMATCH"),
         (fixed("x.F", r#""size":1"#), fixed("y.F", r#""size":1"#), ""),
         (fixed("G", r#""size":1,"aliases":["F"]"#), fixed("F", r#""size":1"#), ""),
-        (decimal(2), decimal(3), ""),
+        (decimal(2), decimal(3), "TYPE_MISMATCH"),
     ];
     for (reader, writer, rule) in rows {
         for frame in [

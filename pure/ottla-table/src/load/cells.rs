@@ -373,6 +373,8 @@ pub(super) fn is_null_word(cell: &str) -> bool {
             | br"\N"
             | b"NA"
             | b"N/A"
+            | b"n/a"
+            | b" "
             | b"#N/A"
             | b"<NA>"
             | b"None"

@@ -89,7 +89,7 @@ pub(super) fn find(
         }));
     };
     if header_row.is_none() {
-        check_header(&rows, at)?;
+        check_header(&rows, at, options)?;
     }
     Ok(Some(SheetLayout {
         dialect,
@@ -220,7 +220,7 @@ impl ParsedSample {
 
 /// Fails if the row that was guessed to be the header looks like data. With a wrong guess, that row would not be loaded, and its
 /// values would become the field names.
-fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
+fn check_header(rows: &[SampleRow], at: usize, options: &LoadOptions) -> Result<(), String> {
     let header = &rows[at];
     let number = header.number;
     let is_year = |cell: &str| cell.parse().is_ok_and(|year: u16| (1900..=2100).contains(&year));
@@ -240,7 +240,12 @@ fn check_header(rows: &[SampleRow], at: usize) -> Result<(), String> {
         ));
     }
     // A title is as wide as a small table. The next row then has words above columns of numbers, and no number of its own.
+    // With these flags, the user has explained such a word already.
+    let is_explained = !(options.null_words.is_empty()
+        && options.text_fields.is_empty()
+        && options.types.is_empty());
     if let [next, rest @ ..] = &rows[at + 1..]
+        && !is_explained
         && next.cells != header.cells
         && !next.filled().any(is_numeric)
         && next.cells.iter().enumerate().any(|(column, cell)| {

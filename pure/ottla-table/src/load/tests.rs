@@ -125,7 +125,7 @@ fn a_cell_becomes_a_number_only_if_nothing_is_lost() {
 fn a_refusal_names_its_row_and_the_flag() {
     for (text, loaded, refusal) in [
         ("a,b\n1,2\n\n3,4,5\n6,7", 1, "row 4: it has 3 cells, but the header has 2"),
-        ("a,b\n\"x\ny\",2\n3", 1, "row 3: it has 1 cell, but the header has 2; --short-rows"),
+        ("a,b\n\"x\ny\",2\nz", 1, "row 3: it has 1 cell, but the header has 2; --short-rows"),
         ("a,b\n1,2\n3,\"open\n4,5\n", 1, "row 3: a quoted cell"),
         ("a,b\n1,\"x\"y\n", 0, "row 2: a quoted cell"),
         (

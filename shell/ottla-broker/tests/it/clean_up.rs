@@ -122,7 +122,7 @@ fn join(group: &'static str, member_id: &Str) -> JoinGroupRequest {
 async fn deleted(place: Place<SimEnv>) {
     let (node, mut client) = start(&place).await;
     let too_many = commit(&mut client, "large", 0..PARTITIONS).await;
-    assert_eq!(too_many, ErrorCode::UnknownServerError, "Kafka returns this error too");
+    assert_eq!(too_many, ErrorCode::InvalidCommitOffsetSize);
     commit_all(&mut client, "large").await;
     let delete = DeleteGroupsRequest {
         groups_names: vec![Str::from("large")],
@@ -162,7 +162,10 @@ async fn deleted_with_topic(place: Place<SimEnv>) {
     let mut other = node.connect().await;
     let delayed = other.post(3, &join("large", &Str::default())).await;
     node.env.sleep(Duration::from_secs(1)).await;
-    assert_eq!(commit(&mut client, "else", 0..PARTITIONS).await, ErrorCode::UnknownServerError);
+    assert_eq!(
+        commit(&mut client, "else", 0..PARTITIONS).await,
+        ErrorCode::InvalidCommitOffsetSize
+    );
     let topic = DeleteTopicState { name: Some(Str::from(TOPIC)), ..Default::default() };
     let delete =
         DeleteTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };

@@ -68,14 +68,9 @@ impl<E: Env> Admin<E> {
                 }
             };
             if let Some(named) = named {
-                let name = self.provide_dead_letter_topic(&group, topic, named, known).await?;
-                if known != Some(&name) {
-                    changes.push(set(DEAD_LETTER_TOPIC, &name));
-                    changes.push(set("errors.deadletterqueue.copy.record.enable", "true"));
-                    changes.push(set(KEEPS_HEADERS, "true"));
-                }
+                changes.extend(self.dead_letter_changes(&group, topic, named, known).await?);
             }
-            if !changes.is_empty() && !self.knows_own_keys(&group).await? {
+            if !changes.is_empty() && !self.knows_key(&group, KEEPS_HEADERS).await? {
                 changes.retain(
                     |one| !matches!(one, ConfigChange::Set(key, _) if key.starts_with("ottla.")),
                 );
@@ -103,22 +98,23 @@ impl<E: Env> Admin<E> {
         Ok(!features.any(|one| &*one.name == "share.version" && one.max_version_level < 2))
     }
 
-    /// Whether the cluster takes Ottla's settings of a group. Apache Kafka does not.
-    async fn knows_own_keys(&self, group: &Resource) -> Result<bool> {
-        match self.alter_configs(group, &[set(KEEPS_HEADERS, "true")], true).await {
+    /// Whether the cluster takes one of Ottla's own switches for a group.
+    async fn knows_key(&self, group: &Resource, key: &'static str) -> Result<bool> {
+        match self.alter_configs(group, &[set(key, "true")], true).await {
             Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => Ok(false),
             checked => checked.map(|()| true),
         }
     }
 
-    /// Makes sure that the dead letters of `source` can be written to the named topic, or else to the usual one. Returns its name.
-    async fn provide_dead_letter_topic(
+    /// Makes sure that the dead letters of `source` can be written to the named topic, or else to the usual one. Returns the changes
+    /// of the group, whose topic is `known` so far.
+    async fn dead_letter_changes(
         &self,
         group: &Resource,
         source: &Str,
         named: Option<&Str>,
         known: Option<&Str>,
-    ) -> Result<Str> {
+    ) -> Result<Vec<ConfigChange>> {
         if !self.supports_dead_letters().await? {
             let text = "this cluster keeps no dead letters until you run `kafka-features upgrade --feature share.version=2`";
             return Err(Error::Invalid(text.to_owned()));
@@ -127,7 +123,7 @@ impl<E: Env> Admin<E> {
         if let Some(known) = known.filter(|_| named == known) {
             match self.client.topics(from_ref(known), false).await {
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-                _ => return Ok(known.clone()),
+                _ => return Ok(Vec::new()),
             }
         }
         let broker = Resource::Broker(self.client.cluster().brokers.keys().next().copied());
@@ -140,12 +136,10 @@ impl<E: Env> Admin<E> {
             let text = format!("the name of a topic for dead letters must begin with {prefix}");
             return Err(Error::Invalid(text));
         }
+        let node_provides = *name == usual && self.knows_key(group, PROVIDES_TOPIC).await?;
         match self.create_dead_letter_topic(source, name).await {
             Err(error) if is_denied(&error) => {
-                // Ottla creates the topic with the usual name itself, for the first dead letter.
-                let is_provided = *name == usual && self.knows_own_keys(group).await?
-                    || self.client.topics(from_ref(name), false).await.is_ok();
-                if !is_provided {
+                if !node_provides && self.client.topics(from_ref(name), false).await.is_err() {
                     let text = format!(
                         "creating the topic {name} for dead letters needs CREATE on it, and DESCRIBE_CONFIGS on {source}"
                     );
@@ -157,7 +151,10 @@ impl<E: Env> Admin<E> {
             }
             created => created?,
         }
-        Ok(name.clone())
+        let switches = ["errors.deadletterqueue.copy.record.enable", KEEPS_HEADERS].into_iter();
+        let switches =
+            switches.chain(node_provides.then_some(PROVIDES_TOPIC)).map(|key| set(key, "true"));
+        Ok(switches.chain([set(DEAD_LETTER_TOPIC, name)]).collect())
     }
 
     async fn create_dead_letter_topic(&self, source: &Str, name: &Str) -> Result<()> {
@@ -237,6 +234,7 @@ pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The key that says whether a share group gets the records of aborted transactions.
 pub const ISOLATION_LEVEL: &str = "share.isolation.level";
 const KEEPS_HEADERS: &str = "ottla.share.dead.letters.keep.headers";
+const PROVIDES_TOPIC: &str = "ottla.share.dead.letters.provide.topic";
 const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 const MESSAGE_BYTES: &str = "max.message.bytes";

@@ -55,7 +55,7 @@ impl<E: Env> Admin<E> {
         let topic = self.describe_topic(name).await?;
         let compacted = || {
             let advice = "Kafka's protocol deletes no records of a topic with cleanup.policy=compact: \
-                set cleanup.policy=compact,delete, empty the topic, and set it back";
+                set cleanup.policy=compact,delete with --allow-data-loss, empty the topic, and set it back";
             Error::answer(ErrorCode::PolicyViolation.code(), format!("empty {name}"), Some(advice))
         };
         // Ignore a failure to read the settings. If the topic is only compacted, its leaders then reject the deletion with the same

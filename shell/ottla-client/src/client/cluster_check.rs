@@ -110,7 +110,8 @@ impl<E: Env> Client<E> {
 
     /// Fails if another node answers at a broker's address, as when all names lead to one forwarded port (KIP-1242). Call it before a
     /// request that each broker answers for itself alone, or the result would have one broker's part several times.
-    pub(crate) async fn require_own_node(&self, broker: i32) -> Result<()> {
+    #[doc(hidden)]
+    pub async fn require_own_node(&self, broker: i32) -> Result<()> {
         let cluster = self.cluster();
         let Some(cluster_id) = cluster.cluster_id.as_ref().filter(|_| cluster.brokers.len() > 1)
         else {

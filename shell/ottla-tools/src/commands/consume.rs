@@ -147,22 +147,8 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     query.expect_partitions(&partitions);
     let now_ms = client.env().wall_ms();
     let times = time_window(flags, now_ms);
-    let until = if times.is_some() { Some(Position::End) } else { flags.until };
-    let until = until.or((flags.exit || query.needs_end()).then_some(Position::End));
-    // The last stable offset would hide the records after an open transaction. So the command takes the high watermark as the end, and
-    // its consumer waits for the transactions below it.
-    let find = |at, isolation| position::find(&admin, &partitions, at, isolation, now_ms);
-    let follows_end = flags.from == Position::End && until.is_none();
-    let starts =
-        find(flags.from, if follows_end { isolation } else { Isolation::ReadUncommitted }).await?;
-    // With an end, it is right to read nothing from the partitions that are too short, if others have the offset.
-    if until.is_none() || starts.values().all(|start| flags.from.is_beyond(*start)) {
-        flags.from.refuse_beyond(&starts, "-p")?;
-    }
-    let ends = match until {
-        Some(until) => Some(find(until, Isolation::ReadUncommitted).await?),
-        None => None,
-    };
+    let (starts, ends) =
+        bounds(&admin, &partitions, flags, isolation, query.needs_end(), now_ms).await?;
 
     let protocol = match flags.protocol {
         GroupProtocolFlag::Classic => GroupProtocol::Classic,
@@ -203,6 +189,44 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
         writing.check_whole()?;
     }
     exit
+}
+
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// The offsets at which the command begins, and those at which it stops, if it does.
+async fn bounds(
+    admin: &Admin<OsEnv>,
+    partitions: &[TopicPartition],
+    flags: &Consume,
+    isolation: Isolation,
+    needs_end: bool,
+    now_ms: i64,
+) -> CommandResult<(Offsets, Option<Offsets>)> {
+    let until =
+        if time_window(flags, now_ms).is_some() { Some(Position::End) } else { flags.until };
+    let until = until.or((flags.exit || needs_end).then_some(Position::End));
+    // The last stable offset would hide the records after an open transaction. So the command takes the high watermark as the end, and
+    // its consumer waits for the transactions below it.
+    let find = |at, isolation| position::find(admin, partitions, at, isolation, now_ms);
+    let follows_end = flags.from == Position::End && until.is_none();
+    let starts =
+        find(flags.from, if follows_end { isolation } else { Isolation::ReadUncommitted }).await?;
+    // With an end, it is right to read nothing from the partitions that are too short, if others have the offset.
+    if until.is_none() || starts.values().all(|start| flags.from.is_beyond(*start)) {
+        flags.from.refuse_beyond(&starts, "-p")?;
+    }
+    let ends = match until {
+        Some(until) => Some(find(until, Isolation::ReadUncommitted).await?),
+        None => None,
+    };
+
+    // An offset beyond the end is allowed here, but one as large as a time since 1970 lacks its @.
+    if let (Some(until @ Position::Offset(1_000_000_000..)), Some(ends)) = (until, &ends)
+        && ends.values().all(|end| until.is_beyond(*end))
+    {
+        until.refuse_beyond(ends, "-p")?;
+    }
+    Ok((starts, ends))
 }
 
 /// Returns the range of timestamps between `--from` and `--until`, if `--until` is a time.
@@ -389,7 +413,15 @@ impl ConsumeLoop<'_> {
         if self.ends.is_some() {
             self.query.check_judged()?;
         }
-        self.key_order.as_ref().map_or(Ok(()), KeyOrder::check)
+        self.key_order.as_ref().map_or(Ok(()), KeyOrder::check).inspect_err(|failure| {
+            // A pipe has the exit code of its last command. This line makes `ottla produce` fail too, also for a saved file.
+            if self.flags.output == RecordOutput::Jsonl && !*output::IS_TERMINAL {
+                output::print(&format!(
+                    "{}\n",
+                    serde_json::json!({ "export_error": failure.text() })
+                ));
+            }
+        })
     }
 
     /// Whether all requested records are written.

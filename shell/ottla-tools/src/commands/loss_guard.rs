@@ -4,6 +4,7 @@ use ottla_apply::data_loss;
 use ottla_client::admin::{ConfigChange, ConfigSource, Resource};
 use ottla_client::copying::description::DescribedSettings;
 use ottla_client::{Admin, Isolation};
+use ottla_config::resolve;
 use ottla_env::os::OsEnv;
 use ottla_protocol::{ErrorCode, Str};
 
@@ -43,9 +44,13 @@ impl LossGuard {
             ConfigChange::Set(key, value) => Some((key.to_string(), value.to_string())),
             ConfigChange::Delete(key) => {
                 let synonyms = &entries.iter().find(|one| one.name == *key)?.synonyms;
-                let (name, default, _) =
-                    synonyms.iter().find(|one| one.2 != ConfigSource::Topic)?;
-                Some((key.to_string(), in_milliseconds(name, default.as_ref()?)?))
+                let default = match synonyms.iter().find(|one| one.2 != ConfigSource::Topic) {
+                    Some((name, default, _)) => in_milliseconds(name, default.as_ref()?)?,
+                    None => {
+                        resolve::topic_key(&Default::default(), &Default::default(), key)?.value?
+                    }
+                };
+                Some((key.to_string(), default))
             }
             _ => None,
         };

@@ -19,6 +19,7 @@ use crate::output;
 mod source;
 
 mod documents;
+mod stored_subjects;
 mod encoding;
 mod progress;
 mod table;

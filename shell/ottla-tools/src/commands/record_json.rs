@@ -113,6 +113,10 @@ pub(super) fn from_json(
             }
             "topic" | "partition" | "offset" | "timestamp" | "timestamp_type" | "ts" | "tstype"
             | "broker" => false,
+            "export_error" => return Err(
+                "the export has failed, and may have outdated values; export with --last-by-key"
+                    .to_owned(),
+            ),
             _ => return Err(format!("a record has no field \"{name:.60}\"; {PLAIN}")),
         };
         if is_repeated {

@@ -213,7 +213,8 @@ fn is_local_zookeeper(named: &str, variable: impl Fn(&str) -> Option<String>) ->
         |list: &str| list.split([':', ',', '/']).next().unwrap_or_default().trim().to_owned();
     let own =
         ["KAFKA_CFG_ZOOKEEPER_CONNECT", "KAFKA_ZOOKEEPER_CONNECT"].into_iter().find_map(&variable);
-    let own = own.unwrap_or_default() + ",localhost,127.0.0.1";
+    let own = [own, variable("HOSTNAME")].map(Option::unwrap_or_default).join(",")
+        + ",localhost,127.0.0.1";
     variable("OTTLA_BOOTSTRAP").is_some() || own.split(',').any(|one| host(one) == host(named))
 }
 

@@ -198,9 +198,11 @@ pub(crate) async fn log_dirs(
     broker: i32,
 ) -> ScriptOutcome<Vec<DescribeLogDirsResult>> {
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-    Ok(ask(admin, Target::Broker(broker), &request, |answer| vec![(answer.error_code, None)])
-        .await?
-        .results)
+    let answer =
+        ask(admin, Target::Broker(broker), &request, |answer| vec![(answer.error_code, None)])
+            .await?;
+    admin.client().require_own_node(broker).await?;
+    Ok(answer.results)
 }
 
 /// The replicas in a data directory.

@@ -81,8 +81,8 @@ fn report(name: &str, restored: &RestoredTopic) -> String {
     text.extend(restored.losses.iter().map(|one| format!("  LOST: {one}\n")));
     text.extend(restored.faults.iter().map(|one| format!("  FAULT: {one}\n")));
     let commands = Vec::from_iter(restored.paused.iter().map(|(key, value)| match value {
-        Some(value) => format!("ottla config set {key}={value} --topic {name}"),
-        None => format!("ottla config unset {key} --topic {name}"),
+        Some(value) => format!("ottla config set {key}={value} --topic {name} --allow-data-loss"),
+        None => format!("ottla config unset {key} --topic {name} --allow-data-loss"),
     }));
     if !commands.is_empty() {
         text.push_str(&format!(

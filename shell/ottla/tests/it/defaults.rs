@@ -4,12 +4,12 @@ use crate::node::Node;
 use crate::shell::{BashSession, bash};
 
 const START: &str = "unset OTTLA_HTTP_LISTEN; exec ottla server -d data -l 127.0.0.1:0 -s ottla.http.listen=127.0.0.1:0 \
-    -s offsets.topic.num.partitions=1 -s share.coordinator.state.topic.num.partitions=1 -s transaction.state.log.num.partitions=1";
+    -s offsets.topic.num.partitions=1 -s share.coordinator.state.topic.num.partitions=1 -s transaction.state.log.num.partitions=1 2> log";
 
 /// Runs a script, and compares its whole output. `fails TEXT COMMAND…` prints the exit code of a command that must print the text.
 #[track_caller]
 fn prints(script: &str, expected: &str) {
-    let prepare = r#"export OTTLA_BOOTSTRAP=$B
+    let prepare = r#"export OTTLA_BOOTSTRAP=$B OTTLA_REGISTRY=$(grep -om1 'http://127[0-9.:]*' log)
         fails() { local text=$1; shift; "$@" > out 2>&1 || echo "exit $?"; grep -qe "$text" out || cat out; }
         create() { ottla topic create "$@" > /dev/null; }"#;
     let ended = BashSession::new("", START).run(&format!("{prepare}\n{script}"));
@@ -65,7 +65,7 @@ fn an_export_waits_for_an_open_transaction_or_fails() {
         ottla consume orders --count 3>&- &
         exec 3>&-
         wait"#,
-        "open\nexit 5\n101\n",
+        "open\nexit 6\n101\n",
     );
 }
 
@@ -80,6 +80,8 @@ fn plain_input_gets_the_schema_of_its_topic() {
         ottla consume t -n 1 -o jsonl | ottla produce t -i jsonl
         echo '{"key":"ann","value":null}' | ottla produce t -i jsonl
         echo word | fails --no-schema ottla produce t
+        echo word | fails 'nothing was sent' ottla produce t --registry http://127.0.0.1:1
+        echo word | ottla produce other --registry http://127.0.0.1:1
         ottla consume t --exit -f '%S '
         ottla queue work t -n 1 -- cat
         printf '\0\0\0\0\143{}\n' | ottla produce t
@@ -88,7 +90,7 @@ fn plain_input_gets_the_schema_of_its_topic() {
         ottla schema add lists-value list.json --type json > /dev/null
         printf '[]\n[1,2]\n' | ottla produce lists
         ottla consume lists --exit --decode"#,
-        "exit 2\n6 6 6 -1 {\"id\":1}exit 1\n[]\n[1,2]\n",
+        "exit 2\nexit 3\n6 6 6 -1 {\"id\":1}exit 1\n[]\n[1,2]\n",
     );
 }
 
@@ -99,10 +101,11 @@ fn an_export_that_would_revive_keys_fails() {
         record() { echo "{\"key\":\"$1\",\"value\":$2,\"partition\":$3,\"timestamp\":170000000000$4}"; }
         (record a 1 0 1; record a null 1 2; record b 1 1 1; record b 2 0 2) | ottla produce users -i jsonl --keep-partition --keep-timestamp
         fails --last-by-key ottla consume users --exit -o jsonl
+        ottla consume users --exit -o jsonl | fails 'export has failed' ottla produce copy -i jsonl
         ottla consume users --last-by-key -f '%k=%v\n'
         fails --allow-data-loss ottla topic alter users -p 3
         ottla topic alter users -p 3 --allow-data-loss"#,
-        "exit 1\nb=2\nexit 2\nusers changed\n",
+        "exit 1\nexit 2\nb=2\nexit 2\nusers changed\n",
     );
 }
 
@@ -115,7 +118,8 @@ fn nothing_is_guessed() {
         fails 'ends at offset 2' ottla group seek g --topic t --to 3
         fails 'could not judge 1' ottla consume t --count --where 'value.n > 0'
         fails --allow-data-loss ottla topic alter t -c retention.ms=7
-        fails --allow-data-loss ottla config set retention.ms=7 --topic t
+        ottla topic alter t -c retention.ms=-1 > /dev/null
+        fails --allow-data-loss ottla config unset retention.ms --topic t
         echo '{"value":1,"timestamp":1700000000}' | fails milliseconds ottla produce t -i jsonl --keep-timestamp
         printf 'Orders,April\ncity,total\nOslo,30\n' | fails --header-row ottla produce t -i csv
         printf 'city,total\nOslo,30\nLima,5\nRome,none\n' | fails '"none" in row 4' ottla produce t -i csv
@@ -175,7 +179,8 @@ fn a_nodes_file_raises_only_the_minimum_that_the_controller_has_stored() {
         let start = format!("{START} -s min.insync.replicas={minimum}");
         BashSession { node: Node::start(&mut bash(&folder, &start)), folder }
     };
-    let session = restart_with(BashSession::new("", START), 2);
+    let mistyped = restart_with(BashSession::new("", START), 22);
+    let session = restart_with(mistyped, 2);
     session.check("ottla config get min.insync.replicas -o jsonl -b $B", true, r#""value":"2""#);
     session.check(
         "ottla cluster health -b $B; ottla config set min.insync.replicas=2 -b $B",

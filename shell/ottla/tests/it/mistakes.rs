@@ -6,9 +6,9 @@ use crate::shell::BashSession;
 #[test]
 fn a_name_forges_no_row_and_programs_get_it_exactly() {
     let here = LinkedScripts::new(PLAINTEXT);
-    let seek = r"$O topic create t $S; $O group seek $'g\e[31m\nFAKE' -t t --to 7 $S -o jsonl";
+    let seek = r"$O topic create t $S; $O group seek $'g\e[31m\nFAKE' -t t --to 0 $S -o jsonl";
     let moved = "t created\n{\"after\":0,\"before\":null,\"partition\":0,\"topic\":\"t\"}\n";
-    here.check(seek, 0, moved, "lack this offset");
+    here.check(seek, 0, moved, "");
     let table = "GROUP              TYPE     STATE  COORDINATOR  LAG\ng\\u001b[31m\\nFAKE  classic  Empty  1            0\n";
     here.check("$O group list $S", 0, table, "");
     here.check("kafka-consumer-groups $S --list", 0, "g\u{1b}[31m\nFAKE\n", "");

@@ -96,7 +96,7 @@ c 1
 }
 
 #[test]
-fn a_command_that_cannot_run_costs_one_delivery() {
+fn a_command_that_cannot_run_costs_no_delivery() {
     prints(
         r#"printf 'a\nb\n' | ottla produce jobs
         ottla queue work jobs --backoff 0 -- ./missing || echo $?
@@ -104,7 +104,7 @@ fn a_command_that_cannot_run_costs_one_delivery() {
         ottla queue work missing -- true || echo $?
         ottla queue redrive jobs-workers || echo $?
         ottla queue work jobs --exit -- sh -c 'echo $(cat) $OTTLA_QUEUE_DELIVERY'"#,
-        "1\n1\n5\n5\na 3\nb 1\n",
+        "1\n1\n5\ndead letters sent back: 0\na 1\nb 1\n",
     );
 }
 
@@ -190,7 +190,7 @@ fn a_job_that_is_given_up_is_reported_and_a_reset_runs_it_again() {
     prints(
         r#"setting share.delivery.count.limit=2
         echo a | ottla produce jobs
-        ottla queue work jobs --exit -- false 2>&1 || echo $?
+        ottla queue work jobs --exit --no-dead-letters -- false 2>&1 || echo $?
         ottla group describe jobs-workers | grep 'given up\|backoff' | tr -s ' '
         ottla queue reset jobs-workers --to beginning -o jsonl | grep -o '"after":0'
         ottla topic delete dlq.jobs > /dev/null
@@ -205,7 +205,7 @@ error: 1 records were given up
 records given up: 1; the group keeps no dead letters
 ottla.share.retry.backoff.ms 1000
 \"after\":0
-2
+1
 jobs-0 offset 0, delivery 2: exit status: 1; given up after its last delivery, and kept as a dead letter in dlq.jobs
 a
 ",
@@ -300,8 +300,8 @@ fn the_flag_for_dead_letters_creates_a_topic_that_is_missing_and_needs_the_featu
         echo b | ottla produce jobs
         ottla queue work jobs --exit -- sh -c 'exit 65' 2>&1 | grep -o 'and dropped'"#,
         "a
-error: this cluster keeps no dead letters: run `kafka-features upgrade --feature share.version=2`
-2
+error: this cluster keeps no dead letters until you run `kafka-features upgrade --feature share.version=2`; a worker with --no-dead-letters drops the records that group jobs-workers gives up
+1
 and dropped
 ",
     );

@@ -243,7 +243,7 @@ fn keys_tombstones_and_foreign_records_survive_a_copy() {
     let foreign = "\0\0\0\0\u{7}a\n\0\0\0\0\u{1}zz\nplain\n";
     assert_eq!(fixture.produce("f", foreign), SENT);
     let ended = fixture.run("consume f --exit --decode");
-    assert_eq!((ended.code, &*ended.out, ended.err.lines().count()), (Some(0), foreign, 2));
+    assert_eq!((ended.code, &*ended.out, ended.err.lines().count()), (Some(1), foreign, 3));
 }
 
 #[test]
@@ -303,17 +303,16 @@ fn tls_and_the_login_come_from_the_clients_file() {
 }
 
 #[test]
-fn values_may_be_indented_or_stand_in_an_array() {
+fn values_may_be_indented_and_an_array_is_one_value() {
     let fixture = SchemaFixture::new();
     fixture.folder.file("list.avsc", r#"{"type":"array","items":"string"}"#);
     fixture.out("schema add t-value first.avsc");
     fixture.out("schema add l-value list.avsc");
     let order = |id| format!("{{\n  \"id\": {id},\n  \"price\": 1\n}}");
-    let input =
-        format!("{}\n  \n[]\n[{},\n{}]\n[{},\n{{}}]", order(1), order(2), order(3), order(4));
+    let input = format!("{}\n  \n{}\n[{}]", order(1), order(2), order(3));
     let (code, error) = fixture.produce("t --schema", &input);
-    assert!(code == Some(2) && error.contains("line 19, item 2 of the array"), "{error}");
-    let sent: String = (1..=4).map(|id| format!("{{\"id\":{id},\"price\":\"1.00\"}}\n")).collect();
+    assert!(code == Some(2) && error.contains("lines 10 to 13"), "{error}");
+    let sent: String = (1..=2).map(|id| format!("{{\"id\":{id},\"price\":\"1.00\"}}\n")).collect();
     assert_eq!(fixture.out("consume t --exit --decode"), sent);
     assert!(fixture.produce("t --schema", "{\n\"id\": 1,\n").1.contains("lines 1 to 2"));
     assert_eq!(fixture.produce("l --schema", "[\n\"]\\\"\",\n\"b\"\n]"), SENT);
@@ -383,11 +382,8 @@ fn plain_json_for_a_topic_with_a_schema_is_no_accident() {
         fixture.produce("t -i json --no-schema", "{}"),
         (Some(0), "sent 1 record\n".to_owned())
     );
-    let (code, warning) = fixture.produce("t", "{}");
-    assert!(
-        code == Some(0) && warning.starts_with("warning: the topic has the schema t-value"),
-        "{warning}"
-    );
+    let (code, refusal) = fixture.produce("t", "{}");
+    assert!(code == Some(2) && refusal.contains("--no-schema"), "{refusal}");
 }
 
 #[test]

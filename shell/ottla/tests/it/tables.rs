@@ -52,15 +52,21 @@ fn questions_stop_at_their_end_and_tell_what_they_left_out() {
     let session = session();
     session.folder.file("in", "a:{\"n\":1}\nb:{\"n\":2}\nc:{\"n\":3}\na:{\"n\":4,\"o\":{\"x\":\"=1\"}}\nc:\nd:{\"n\":\"many\"}\n");
     out(&session, "ottla produce t -K : -Z < in");
-    let (_, count, err) = run(&session, "ottla consume t --count --where 'value.n > 1'");
-    assert_eq!(count, "3\n");
+    let (code, count, err) = run(&session, "ottla consume t --count --where 'value.n > 1'");
+    assert_eq!((code, &*count), (1, "3\n"));
     let notes = "note: 1 record was left out: a field of the filter is missing\n\
         note: 1 record was left out: the filter fails, first on t/0@5: > does not take string and int\n";
-    assert_eq!(err, notes);
+    assert!(err.starts_with(notes), "{err}");
     assert_eq!(out(&session, "ottla consume t --from 1 --until 3 -f %o"), "12");
     assert_eq!(out(&session, "ottla consume t --last-by-key -f %k%o"), "b1a3d5");
     // The filter applies to the latest value of each key, so an earlier value does not match.
-    assert_eq!(out(&session, "ottla consume t --last-by-key --where 'value.n < 3' -f %k"), "b");
+    assert_eq!(
+        out(
+            &session,
+            "ottla consume t --last-by-key --where 'type(value.n) == int && value.n < 3' -f %k"
+        ),
+        "b"
+    );
     let table = out(&session, "ottla consume t --last-by-key -n 2 -o csv | cut -d, -f2,4-");
     assert_eq!(table, "offset,key,value.n,value.o.x\r\n1,\"b\",2,\r\n3,\"a\",4,\"'=1\"\r\n");
     let (code, _, err) = run(&session, "ottla consume t --where 'value.n = 1'");
@@ -173,22 +179,6 @@ fn output_that_cannot_be_written_is_a_failure() {
         let (code, _, err) = run(&session, &format!("ottla {command} > /dev/full"));
         assert!(code == 1 && err.contains("cannot write to standard output"), "{command}: {err}");
     }
-}
-
-#[test]
-fn an_export_warns_of_keys_that_a_load_would_bring_back() {
-    let session = session();
-    out(&session, "ottla topic create t -p 2");
-    // Whichever partition is read first, one of the two keys has its older record last in the output.
-    for (key, partition, timestamp) in [("a", 0, 10), ("b", 1, 10), ("a", 1, 20), ("b", 0, 20)] {
-        let line = format!(r#"{{"key":"{key}","value":"v","timestamp":{timestamp}}}"#);
-        out(
-            &session,
-            &format!("echo '{line}' | ottla produce t -i jsonl --keep-timestamp -p {partition}"),
-        );
-    }
-    let (_, _, err) = run(&session, "ottla consume t -e -o jsonl");
-    assert!(err.starts_with("warning: for 1 of the keys"), "{err}");
 }
 
 #[test]

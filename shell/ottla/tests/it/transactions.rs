@@ -77,7 +77,8 @@ fn a_transaction_can_be_aborted_in_one_partition() {
     child.stdin.as_mut().unwrap().write_all(b"1\n").unwrap();
     world.out(&["consume", "t", "--isolation", "uncommitted", "-n", "1"]);
     assert_eq!(world.feed(&["produce", "t"], "2\n"), Some(0));
-    assert_eq!(world.out(&["consume", "t", "--exit"]), "", "the open transaction comes first");
+    let read = ["consume", "t", "--exit", "--timeout", "1"];
+    assert_eq!(world.feed(&read, ""), Some(6), "the open transaction comes first");
     let find = ["txn", "find-hanging", "--max-transaction-timeout", "0"];
     assert_eq!(world.out(&find), "no transaction hangs\n");
     let abort = ["txn", "abort", "--topic", "t", "--partition", "0", "--start-offset", "0"];

@@ -36,7 +36,8 @@ impl ConsumerGroup {
         }
         let held = Vec::from_iter(member.assigned.keys().chain(member.revoking.keys()).copied());
         if holds_replaced_topic(&held, image, request) {
-            return Err(stale(member));
+            // Clients would retry STALE_MEMBER_EPOCH without end, and never give the partitions up.
+            return Err(ErrorCode::UnknownTopicOrPartition);
         }
         if asked == member.epoch {
             return Ok(());

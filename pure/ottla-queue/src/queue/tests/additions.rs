@@ -11,7 +11,7 @@ fn by_header() -> TimeRule {
     TimeRule { header: Some("at".into()), after_ms: None }
 }
 
-fn at(ms: i64) -> TestRecord<'static> {
+pub(super) fn at(ms: i64) -> TestRecord<'static> {
     let seconds = ms / 1000;
     let clock = format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
     (None, Some(format!("1970-01-01T{clock}.{:03}Z", ms % 1000)))

@@ -236,7 +236,7 @@ impl QueueModel {
                 for (key, delay_ms) in records {
                     let due_ms = self.bench.now_ms + delay_ms;
                     let state = ModelState::Open { from_ms: 0 };
-                    batch.push((key.map(|key| ["a", "b", "c"][key]), Some(due_ms.to_string())));
+                    batch.push((key.map(|key| ["a", "b", "c"][key]), additions::at(due_ms).1));
                     self.records.push(ModelRecord { key, due_ms, count: 0, state, stored: (0, 0) });
                 }
                 self.bench.produce(&batch);

@@ -172,7 +172,8 @@ impl<E: Env> ControllerDriver<E> {
         let mut soft = ControllerSoftState::new(self.node.node_id, self.config.get(), seed);
         soft.cluster_id = Some(Str::copy_from(&self.node.cluster_id));
         soft.disks_ignore_case = self.node.disks_ignore_case;
-        let is_min_isr_unmet = controller.image().configs.unmet_min_isr(&soft.config).is_some();
+        let changes_min_isr =
+            controller.image().configs.min_isr_to_store(&soft.config, self.node.node_id).is_some();
         let is_founder = controller.image().features.is_empty();
         let mut machine = ControllerMachine { epoch, controller, soft, last_offset, is_founder };
         // A new cluster has no records yet: write the first ones.
@@ -188,7 +189,7 @@ impl<E: Env> ControllerDriver<E> {
             })?;
             let first = [users::first_records(&self.env, &self.config.get()), formatted].concat();
             self.step(&mut machine, ControllerCommand::Bootstrap(first)).await?;
-        } else if is_min_isr_unmet {
+        } else if changes_min_isr {
             self.step(&mut machine, ControllerCommand::Bootstrap(Vec::new())).await?;
         }
         Ok(machine)

@@ -72,9 +72,12 @@ impl<E: Env> LifecycleDriver<E> {
         }
         let config = self.config.get();
         let configs = &self.metadata.image().configs;
-        if configs.is_min_isr_automatic && config.is_controller() {
-            unknown_tagged_fields
-                .extend(configs.unmet_min_isr(&config).map(WantedMinInsyncReplicas::field));
+        if config.is_controller() {
+            unknown_tagged_fields.extend(
+                configs
+                    .min_isr_to_store(&config, self.node.node_id)
+                    .map(WantedMinInsyncReplicas::field),
+            );
         }
         unknown_tagged_fields.extend(self.node.disks_ignore_case.then(DiskIgnoresCase::field));
         unknown_tagged_fields.sort_unstable_by_key(|field| field.tag);

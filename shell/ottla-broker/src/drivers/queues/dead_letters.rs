@@ -96,8 +96,8 @@ async fn write<E: Env>(
     Ok(count as u64)
 }
 
-/// Checks the dead-letter topic, and returns its number of partitions and its batch size limit. A missing topic is created if it has
-/// the usual name, which is the prefix and the source's name, so that a worker needs no right for that.
+/// Checks the dead-letter topic, and returns its number of partitions and its batch size limit. The node provides it to a group
+/// that asks for that, so that a worker needs no right on it. The group cannot choose just any topic that way, only a usual name.
 async fn target<E: Env>(
     driver: &QueueDriver<E>,
     name: &Str,
@@ -108,8 +108,9 @@ async fn target<E: Env>(
     if !name.starts_with(prefix) {
         return Err(format!("the topic's name must begin with {prefix}"));
     }
-    let is_usual = name[prefix.len()..] == **queue.partition.topic();
     let image = driver.metadata.image();
+    let source_name = Some(&name[prefix.len()..]).filter(|_| queue.settings().provides_topic);
+    let is_usual = source_name.is_some_and(|source| image.topics.contains(source));
     if (is_usual || config.share.dead_letter_auto_create) && !image.topics.contains(name) {
         let source = queue.partition.log.config();
         let usual_bytes_max = config.topic_config(&Default::default()).max_message_bytes;
@@ -131,7 +132,9 @@ async fn target<E: Env>(
         "the topic does not exist: create it with errors.deadletterqueue.group.enable=true";
     let partitions = image.topics.get(name).ok_or(missing)?.partitions.len();
     let topic = config.topic_config(image.configs.topic(name));
-    if !topic.takes_dead_letters {
+    // An administrator may have created the usual topic beforehand, without the setting.
+    let is_provided = source_name == Some(queue.partition.topic()) && !topic.cleanup_policy.compact;
+    if !topic.takes_dead_letters && !is_provided {
         return Err("set errors.deadletterqueue.group.enable=true on the topic".into());
     }
     let bytes_max = usize::try_from(topic.max_message_bytes).unwrap_or(0);

@@ -13,6 +13,7 @@ pub(super) struct QueueSettings {
     pub(super) reads_committed: bool,
     pub(super) offset_reset: ShareOffsetReset,
     pub(super) dead_letter_topic: String,
+    pub(super) provides_topic: bool,
     pub(super) copies_records: bool,
     pub(super) keeps_headers: bool,
 }
@@ -80,6 +81,7 @@ fn convert(group: &GroupConfig, image: &MetadataImage) -> QueueSettings {
         reads_committed: group.share_reads_committed(),
         offset_reset: group.share_offset_reset(),
         dead_letter_topic: group.dead_letter_topic.clone(),
+        provides_topic: group.dead_letters_provide_topic,
         copies_records: group.dead_letter_copy_record || group.dead_letters_keep_headers,
         keeps_headers: group.dead_letters_keep_headers,
     }

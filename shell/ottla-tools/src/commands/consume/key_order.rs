@@ -4,7 +4,7 @@
 //! partitions in any order, and `ottla produce` sends all records of a key to one partition. So an old record can end up after a
 //! newer one, or after the key's tombstone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use ottla_client::admin::Resource;
@@ -17,8 +17,9 @@ use crate::commands::{CommandResult, Failure};
 
 #[derive(Default)]
 pub(super) struct KeyOrder {
-    /// The topics that are compacted, or whose settings the user may not read.
-    topics: BTreeSet<Str>,
+    /// The topics that may be compacted, each with whether that is known. If the user may not read a topic's settings, only a
+    /// tombstone shows it.
+    topics: BTreeMap<Str, bool>,
     /// The newest record of each key, indexed by a hash of the topic and the key.
     keys: BTreeMap<u64, NewestRecord>,
     is_incomplete: bool,
@@ -35,21 +36,25 @@ impl KeyOrder {
     pub(super) async fn new(admin: &Admin<OsEnv>, topics: &[Str]) -> CommandResult<KeyOrder> {
         let mut order = KeyOrder::default();
         for topic in topics {
-            let may_be_compacted =
-                match admin.describe_configs(&Resource::Topic(topic.clone())).await {
-                    Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => true,
-                    settings => value_in(&settings?, "cleanup.policy")
-                        .is_some_and(|policy| policy.contains("compact")),
-                };
-            order.topics.extend(may_be_compacted.then(|| topic.clone()));
+            let settings = match admin.describe_configs(&Resource::Topic(topic.clone())).await {
+                Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => None,
+                settings => Some(settings?),
+            };
+            let policy =
+                settings.as_ref().and_then(|settings| value_in(settings, "cleanup.policy"));
+            if policy.is_none_or(|policy| policy.contains("compact")) {
+                order.topics.insert(topic.clone(), policy.is_some());
+            }
         }
         Ok(order)
     }
 
     pub(super) fn add(&mut self, record: &ConsumedRecord) {
-        let Some(key) = record.key.as_ref().filter(|_| self.topics.contains(&record.topic)) else {
+        let (Some(key), Some(is_compacted)) = (&record.key, self.topics.get_mut(&record.topic))
+        else {
             return;
         };
+        *is_compacted |= record.value.is_none();
         let mut hasher = DefaultHasher::new();
         (record.topic.as_str(), key).hash(&mut hasher);
         let &ConsumedRecord { partition, timestamp, .. } = record;
@@ -67,6 +72,7 @@ impl KeyOrder {
 
     pub(super) fn check(&self) -> CommandResult<()> {
         let fault = match self.keys.values().filter(|newest| newest.is_overwritten).count() {
+            _ if !self.topics.values().any(|is_compacted| *is_compacted) => return Ok(()),
             0 if !self.is_incomplete => return Ok(()),
             0 => format!(
                 "only {KEYS_MAX} keys were checked for outdated records from other partitions"

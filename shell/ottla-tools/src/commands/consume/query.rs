@@ -195,7 +195,7 @@ impl<'a> RecordQuery<'a> {
         match self.unjudged {
             0 => Ok(()),
             count => Err(Failure::Other(format!(
-                "the filter could not judge {count} of the records; let it test an optional field with has(), or a type with type(), first"
+                "the filter could not judge {count} of the records; let it test first that a field is there with has(), and what it is with != null or type()"
             ))),
         }
     }

@@ -5,11 +5,13 @@ use clap::Args;
 use ottla_admin::registry::{FetchedSchema, RegistryClient, escaped};
 use ottla_client::{Client, ProducerRecord};
 use ottla_env::os::OsEnv;
-use ottla_protocol::ErrorCode;
+use ottla_schema::framing::RecordPart;
 use ottla_schema::{JsonStyle, ParsedSchema, framing};
 use ottla_table::load::{LoadSchemas, TargetSchema};
 
+use super::Input;
 use super::Produce;
+use super::stored_subjects;
 use crate::commands::decoding::JsonStyleFlag;
 use crate::commands::registry::{RegistryFinder, RegistryFlags};
 use crate::commands::{ClusterFlags, CommandResult, Failure};
@@ -50,15 +52,16 @@ pub(super) struct RecordEncoder([Option<PartEncoder>; 2]);
 pub(super) struct SchemaDoubt {
     cause: String,
     /// False if the user may not read the schemas, so that waiting would not help.
-    is_fatal: bool,
+    pub(super) is_fatal: bool,
 }
 
 impl SchemaDoubt {
-    /// Call it before JSON is sent.
     pub(super) fn report(self) -> CommandResult<()> {
         let text = format!("it is unknown whether the topic has a schema: {}", self.cause);
         if self.is_fatal {
-            return Err(Failure::Unreachable(format!("{text}; --no-schema sends plain JSON")));
+            return Err(Failure::Unreachable(format!(
+                "{text}; nothing was sent, and --no-schema sends the input as it is"
+            )));
         }
         output::eprint_line(&format!(
             "warning: {text}; the values are plain JSON, and --schema or --no-schema decides"
@@ -166,11 +169,19 @@ impl RecordEncoder {
                 None
             }
             Err(failure) => {
-                let code = client
-                    .and_then(|client| Some(client.cluster().topics.get("_schemas")?.error_code));
-                let is_hidden = flags.input.table_format().is_none()
-                    && code == Some(ErrorCode::TopicAuthorizationFailed.code());
-                let is_fatal = !flags.dry_run && failure.exit() != Exit::Denied && !is_hidden;
+                // The topic of the registry tells at least whether there is such a subject.
+                let stored = match client.filter(|_| flags.input.table_format().is_none()) {
+                    Some(client) => Some(stored_subjects::has_subject_of(client, topic).await),
+                    None => None,
+                };
+                let is_closed = match stored {
+                    Some(Ok(false)) => return None,
+                    Some(Err(denied)) => {
+                        denied.exit() == Exit::Denied && !matches!(failure, Failure::Other(_))
+                    }
+                    _ => false,
+                };
+                let is_fatal = !flags.dry_run && failure.exit() != Exit::Denied && !is_closed;
                 Some(SchemaDoubt { cause: failure.text(), is_fatal })
             }
         }
@@ -233,8 +244,9 @@ impl RecordEncoder {
     pub(super) fn encode(
         &self,
         mut record: ProducerRecord,
-        is_table: bool,
+        input: Input,
     ) -> Result<ProducerRecord, String> {
+        let is_table = input.table_format().is_some();
         for ((encoder, (part, header)), bytes) in
             self.0.iter().zip(PARTS).zip([&mut record.key, &mut record.value])
         {
@@ -245,18 +257,38 @@ impl RecordEncoder {
             };
             let has_header = record.headers.iter().any(|(key, _)| &**key == header);
             if *is_found && (framing::schema_id(json).is_some() || has_header && !is_table) {
+                // An encoded value may contain a line feed, so a line of text may be only a part of one.
+                let is_whole = |framed: framing::FramedPayload<'_>| {
+                    framed
+                        .split(schema.format())
+                        .and_then(|(path, payload)| schema.to_typed_json(*style, &path, payload))
+                        .is_ok()
+                };
+                if input == Input::Text
+                    && framing::schema_id(json).is_some_and(|(own, _)| own == *id)
+                    && !framing::unframe(RecordPart::Value, json, std::iter::empty())
+                        .is_some_and(is_whole)
+                {
+                    return Err(format!(
+                        "the {part} is cut off; copy encoded records with -o jsonl and -i jsonl"
+                    ));
+                }
                 continue;
             }
             let json = std::str::from_utf8(json).map_err(|_| format!("the {part} is not UTF-8"))?;
-            // A line or a key such as `ann` is the string itself, if the schema takes one.
-            let as_string = |error| match *is_found
-                && !is_table
-                && !json.trim_start().starts_with(['{', '['])
-            {
-                true => schema
-                    .from_json_in(*style, path, &serde_json::Value::from(json).to_string())
-                    .or(Err(error)),
-                false => Err(error),
+            // A line or a key such as `ann` is the string itself, if the schema takes any string, and not just base64 or names.
+            let as_string = |error| {
+                let string = |text: &str| {
+                    schema.from_json_in(*style, path, &serde_json::Value::from(text).to_string())
+                };
+                match *is_found
+                    && !is_table
+                    && !json.trim_start().starts_with('{')
+                    && string("?").is_ok()
+                {
+                    true => string(json),
+                    false => Err(error),
+                }
             };
             let payload = schema
                 .from_json_in(*style, path, json)

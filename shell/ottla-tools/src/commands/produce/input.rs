@@ -36,7 +36,7 @@ pub(super) struct InputRecords<'a> {
     topic: &'a Str,
     flags: &'a Produce,
     source: InputSource,
-    /// It matters only once a line has JSON. Other text does not wait for a registry that is away.
+    /// A user who may not read schemas is warned at the first object of JSON.
     doubt: Option<SchemaDoubt>,
     partitions: usize,
     has_shown_plan: bool,
@@ -86,7 +86,9 @@ impl<'a> InputRecords<'a> {
         };
         let mut doubt =
             encoder.add_schemas_of_topic(env, client.as_ref(), topic, flags, gives_keys).await;
-        doubt.take_if(|_| table.is_some()).map_or(Ok(()), SchemaDoubt::report)?;
+        doubt
+            .take_if(|doubt| doubt.is_fatal || table.is_some())
+            .map_or(Ok(()), SchemaDoubt::report)?;
         let cluster = client.as_ref().map(Client::cluster);
         let partitions = cluster.and_then(|cluster| Some(cluster.topic(topic)?.partitions.len()));
         Ok(InputRecords {
@@ -192,7 +194,7 @@ impl<'a> InputRecords<'a> {
         let record = self.record(&text);
         let value = record.as_ref().ok().and_then(|record| record.value.as_deref());
         let is_json = |_: &mut SchemaDoubt| {
-            value.is_some_and(|value| matches!(value.trim_ascii_start(), [b'{' | b'[', ..]))
+            value.is_some_and(|value| value.trim_ascii_start().starts_with(b"{"))
         };
         if let Some(Err(failure)) = self.doubt.take_if(is_json).map(SchemaDoubt::report) {
             return Some(Err(failure));
@@ -346,7 +348,7 @@ impl<'a> InputRecords<'a> {
             record.headers.push((Str::from(key), Some(value)));
         }
         let preview = (flags.dry_run && self.count < PREVIEWS_MAX).then(|| preview(&record));
-        let mut record = self.encoder.encode(record, self.table.is_some()).and_then(fitting)?;
+        let mut record = self.encoder.encode(record, flags.input).and_then(fitting)?;
         if flags.partitioner == KeyHash::Crc32 && record.partition.is_none() {
             let key = record.key.as_deref().filter(|key| !key.is_empty());
             record.partition = key.map(|key| partition_by_crc(key, self.partitions));

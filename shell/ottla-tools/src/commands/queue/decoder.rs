@@ -54,6 +54,14 @@ impl JobDecoder {
         })
     }
 
+    /// Whether the user has named no registry, and the cluster has no schemas.
+    pub(super) async fn has_no_schemas(&self) -> bool {
+        let finder =
+            RegistryFinder::new(self.client.env().clone(), &self.registry, &self.connection);
+        let Ok(finder) = finder else { return false };
+        finder.is_unused(&self.client).await.unwrap_or(false)
+    }
+
     async fn try_decode(
         &self,
         record: &ConsumedRecord,

@@ -83,7 +83,10 @@ impl JobInput {
         decoder: Option<&JobDecoder>,
     ) -> Result<Bytes, JobOutcome> {
         let (parts, _) = match decoder {
-            Some(decoder) => decoder.decode(record, self == JobInput::Jsonl).await?,
+            Some(decoder) => match decoder.decode(record, self == JobInput::Jsonl).await {
+                Err(_) if decoder.has_no_schemas().await => DecodedJob::default(),
+                decoded => decoded?,
+            },
             None => DecodedJob::default(),
         };
         match (self, parts) {

@@ -85,13 +85,22 @@ impl RegistryFinder {
         }
         let silent = || Failure::Unreachable(format!("{} does not answer", self.bootstrap));
         let client = client.ok_or_else(silent)?;
-        let topic = Str::from_static("_schemas");
-        let cluster = client.metadata(Some(std::slice::from_ref(&topic))).await?;
-        let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        if cluster.topics.get(&topic).is_none_or(|one| one.error_code == unknown) {
+        if self.is_unused(client).await? {
             return Ok(None);
         }
         Ok(Some(self.located_by(client).await?.registry))
+    }
+
+    /// Whether the user has named no registry, and the cluster has no schemas.
+    pub(in crate::commands) async fn is_unused(
+        &self,
+        client: &Client<OsEnv>,
+    ) -> CommandResult<bool> {
+        let topic = Str::from_static("_schemas");
+        let cluster = client.metadata(Some(std::slice::from_ref(&topic))).await?;
+        let unknown = ErrorCode::UnknownTopicOrPartition.code();
+        Ok(self.is_guessed
+            && cluster.topics.get(&topic).is_none_or(|one| one.error_code == unknown))
     }
 
     /// Replaces a guessed address by one that the brokers name.

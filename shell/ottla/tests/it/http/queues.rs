@@ -58,7 +58,9 @@ fn one_node_takes_a_job_and_another_answers_it() {
     });
 
     first.run("queue reset g --to 3");
-    assert_eq!(seen(&take(&other, 9, 0)), json!([[3, 1]]));
+    let jobs = take(&other, 9, 0);
+    assert_eq!(seen(&jobs), json!([[3, 1]]));
+    acknowledge(&other, &json!({"accept": [jobs[0]["id"]]}), 200);
     first.run("group delete g");
     assert_eq!(seen(&take(&other, 1, 20_000)), json!([[0, 1]]));
 }

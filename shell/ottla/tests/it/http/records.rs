@@ -283,7 +283,7 @@ fn a_new_key_among_numbers_is_a_number_and_renames_no_other() {
     let node = WebNode::start(&[]);
     let client = node.client();
     node.run("topic create stock -c cleanup.policy=compact");
-    // These are the ints 7 and 1650549605, whose bytes spell "bake".
+    // These are the ints 7 and 1650551653, whose bytes spell "bake".
     for key in ["AAAABw==", "YmFrZQ=="] {
         let path = format!("/topics/stock/keys/{key}?key_format=binary");
         assert_eq!(client.send("PUT", &path, "5").status, 204);
@@ -294,5 +294,5 @@ fn a_new_key_among_numbers_is_a_number_and_renames_no_other() {
     let listed = client.get("/topics/stock/keys").expect(200);
     let names =
         Vec::from_iter(listed["records"].as_array().unwrap().iter().map(|one| &one["key_text"]));
-    assert_eq!(names, ["7", "42", "1650549605"]);
+    assert_eq!(names, ["7", "42", "1650551653"]);
 }

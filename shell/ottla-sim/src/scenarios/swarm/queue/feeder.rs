@@ -60,7 +60,9 @@ fn job(number: u64, now_ms: i64, queue: QueueWork, random: &mut Random) -> Produ
     for (name, percent) in [(DUE_HEADER, 30), (EXPIRY_HEADER, 15)] {
         if random.chance(percent) {
             let time = now_ms + random.below(AHEAD_MS_MAX).cast_signed();
-            let text = if random.chance(5) { "soon".to_owned() } else { time.to_string() };
+            // A job with an unreadable due time is never delivered.
+            let is_unreadable = random.chance(5) && name == EXPIRY_HEADER;
+            let text = if is_unreadable { "soon".to_owned() } else { time.to_string() };
             record.headers.push((name.into(), Some(text.into())));
         }
     }
