@@ -16,6 +16,7 @@ Each file gets a new Ottla cluster, unless --bootstrap names a running one. The 
     only REGEX      compares only the lines that match
     mask REGEX      does not compare the text that matches
     sorted          does not compare the order of lines
+    stricter        Ottla exits with 1, where Kafka reports a failure only in its output (ADR 20)
     |TEXT|          a line of recorded output
     exit N          the recorded exit code
 """
@@ -104,7 +105,7 @@ def read(path: pathlib.Path) -> list[Step]:
     for line in path.read_text().splitlines():
         if line.startswith(("|", "exit ")):
             steps[-1].recorded.append(line)
-        elif line.startswith(("<", "only ", "mask ", "sorted")):
+        elif line.startswith(("<", "only ", "mask ", "sorted", "stricter")):
             steps[-1].details.append(line)
         else:
             steps.append(Step(line))
@@ -207,8 +208,10 @@ class Run:
         answer = step.answer(code, out.replace(self.data, "DATA"))
         if self.java:
             step.recorded = answer
-        if answer != step.recorded or (self.flags.verbose and err):
-            difference = list(difflib.unified_diff(step.recorded, answer, lineterm="", n=1))[2:]
+        is_stricter = step.values("stricter") and not self.java
+        expected = [*step.recorded[:-1], "exit 1"] if is_stricter else step.recorded
+        if answer != expected or (self.flags.verbose and err):
+            difference = list(difflib.unified_diff(expected, answer, lineterm="", n=1))[2:]
             print(step.line, *difference, err, sep="\n", flush=True)
         if self.flags.bootstrap:
             # Apache Kafka answers a change before its brokers know of it, and no event tells when they do.
@@ -217,7 +220,7 @@ class Run:
             # The controller waits only a second for the other brokers before it answers a change.
             newest = max(map(applied_offset, self.brokers))
             until("all brokers know the change", lambda: min(map(applied_offset, self.brokers)) >= newest)
-        return script, answer == step.recorded
+        return script, answer == expected
 
     def file(self, path: pathlib.Path) -> Iterator[tuple[str, bool]]:
         steps = read(path)
