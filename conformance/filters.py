@@ -93,7 +93,7 @@ def check_model(run: Run, folder: Path, chance: random.Random, rounds: int) -> l
             ended = run("consume", topic, "--exit", "-f", "%o ", "--where", text)
             left_out = re.search(r"note: (\d+) records? \w+ left out: the filter fails", ended.stderr)
             found = ([int(offset) for offset in ended.stdout.split()], int(left_out[1]) if left_out else 0)
-            if ended.returncode != 0 or found != expected:
+            if ended.returncode != (1 if expected[1] else 0) or found != expected:
                 faults.append(f"{topic}: {text}\n  expected {expected}\n  found {found}\n{ended.stderr}")
     print(f"model: {3 * rounds - len(faults)} of {3 * rounds} filters agree on {len(records)} records")
     return faults

@@ -261,7 +261,7 @@ def fill_shop(cluster: str, registry: str) -> None:
     ottla(f"produce customers -K : -b {cluster}", "ann:1\nbob:1\nann:2\n")
     ottla(f"produce jobs -b {cluster}", "".join(f"{number}\n" for number in range(10)))
     ottla(f"consume orders -g billing -n 90 -f x -b {cluster}")
-    ottla(f"queue work jobs -n 6 -b {cluster} -- true")
+    ottla(f"queue work jobs --no-dead-letters -n 6 -b {cluster} -- true")
 
 
 def assert_shop_goes_on(cluster: str, registry: str) -> None:

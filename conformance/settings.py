@@ -67,6 +67,7 @@ def http_needs_a_login_once_certificates_are_required(folder):
 
 def a_stored_value_that_wins_is_named_with_the_command_that_helps(folder):
     with Node(folder, QUIET).start() as node:
+        ottla(f"config set min.insync.replicas=1 -b {node.address}")
         node.stop()
         node.settings["min.insync.replicas"] = 2
         command = re.search("`ottla (.*?)`", node.start().line("min.insync.replicas=2 has no effect"))[1]

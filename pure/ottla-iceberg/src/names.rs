@@ -73,7 +73,12 @@ fn number(digits: &str) -> Option<i64> {
 
 /// The location of a topic's table in a store. Iceberg wants a URI, and Trino and ClickHouse refuse a path without a scheme.
 pub fn location(store_url: &str, topic: &str) -> String {
-    let scheme = if store_url.starts_with('/') { FOLDER_SCHEME } else { "" };
+    // Readers do not unescape a path, and would end a URI at these characters.
+    let scheme = if store_url.starts_with('/') && !store_url.contains(['#', '?']) {
+        FOLDER_SCHEME
+    } else {
+        ""
+    };
     format!("{scheme}{store_url}/{topic}")
 }
 

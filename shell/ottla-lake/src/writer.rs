@@ -308,6 +308,8 @@ impl<'a, E: Env> TableWriter<'a, E> {
         let earlier_error_rows = metadata.properties.error_rows.count;
         let mut properties = metadata.properties.clone();
         properties.settings = self.settings();
+        let has_new_columns = self.table.state.rows() == 0
+            || properties.settings.columns != metadata.properties.settings.columns;
         let mut encoder = RowEncoder::new(
             &mut pending,
             &self.history.schemas,
@@ -329,7 +331,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             files.push(file);
         }
         let empty_columns = encoder.empty_declared_columns();
-        if !self.history.has_checked_columns
+        if has_new_columns
             && self.lake.options.settings.columns.is_some()
             && let Some(field) = encoder.field_in_other_case(&empty_columns)
         {

@@ -257,7 +257,7 @@ fn check_header(rows: &[SampleRow], at: usize, options: &LoadOptions) -> Result<
             cell.contains(char::is_alphabetic)
                 && !is_null_word(cell)
                 && below.peek().is_some()
-                && below.all(|cell| is_numeric(cell))
+                && below.all(|cell| is_amount(cell))
         })
     {
         return Err(format!(
@@ -299,6 +299,11 @@ fn value_pattern(cell: &str) -> Option<String> {
 fn is_numeric(cell: &str) -> bool {
     cell.contains(|one: char| one.is_ascii_digit())
         && cell.chars().all(|one| one.is_ascii_digit() || "+-.,".contains(one))
+}
+
+/// Whether a cell is numeric, and neither a date nor an IP address.
+fn is_amount(cell: &str) -> bool {
+    is_numeric(cell) && !cell[1..].contains('-') && cell.matches('.').count() < 2
 }
 
 impl SampleRow {

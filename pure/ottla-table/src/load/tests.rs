@@ -166,6 +166,7 @@ fn flags_decide_what_a_file_leaves_open() {
     );
     assert_eq!(load("name\nDoe, J\nRoe\nPoe", csv())[0], r#"2 {"name":"Doe, J"}"#);
     assert_eq!(load(",a,b,\n0,x,y,\n,a,b,\n", csv()), [r#"2 {"column_1":0,"a":"x","b":"y"}"#]);
+    assert_eq!(load("name,due\nAnn,TBD\nBob,2026-01-02", csv()).len(), 2);
     assert_eq!(load("a, b\n1, 2", csv()), [r#"2 {"a":1,"b":2}"#]);
     assert_eq!([load("", csv()), load("a,b\n", csv())], [[""; 0]; 2]);
 }

@@ -207,7 +207,7 @@ async fn change(
     });
     let changes = Vec::from_iter(changes);
     if let Resource::Topic(topic) = resource {
-        guard.check(admin, topic, &changes, false).await?;
+        guard.check(admin, topic, &changes, None).await?;
     }
     if let Err(error) = admin.alter_configs(resource, &changes, dry_run).await {
         let is_of_brokers = matches!(resource, Resource::Broker(_));

@@ -187,6 +187,8 @@ async fn consume(client: Client<OsEnv>, flags: &Consume) -> CommandResult {
     writing.query.print_notes();
     if matches!(exit, Ok(Exit::Done)) {
         writing.check_whole()?;
+    } else if writing.ends.is_some() {
+        writing.mark_export(record_json::EXPORT_ERROR, "the export has stopped before its end");
     }
     exit
 }
@@ -413,15 +415,15 @@ impl ConsumeLoop<'_> {
         if self.ends.is_some() {
             self.query.check_judged()?;
         }
-        self.key_order.as_ref().map_or(Ok(()), KeyOrder::check).inspect_err(|failure| {
-            // A pipe has the exit code of its last command. This line makes `ottla produce` fail too, also for a saved file.
-            if self.flags.output == RecordOutput::Jsonl && !*output::IS_TERMINAL {
-                output::print(&format!(
-                    "{}\n",
-                    serde_json::json!({ "export_error": failure.text() })
-                ));
-            }
-        })
+        let order = self.key_order.as_ref().map_or(Ok(()), KeyOrder::check);
+        order.inspect_err(|failure| self.mark_export(record_json::ORDER_ERROR, &failure.text()))
+    }
+
+    /// A pipe has the exit code of its last command. A last line with this field makes `ottla produce` fail too, also for a saved file.
+    fn mark_export(&self, field: &str, text: &str) {
+        if self.flags.output == RecordOutput::Jsonl && !*output::IS_TERMINAL {
+            output::print(&format!("{}\n", serde_json::json!({ field: text })));
+        }
     }
 
     /// Whether all requested records are written.

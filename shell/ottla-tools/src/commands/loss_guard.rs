@@ -24,11 +24,17 @@ impl LossGuard {
         admin: &Admin<OsEnv>,
         topic: &Str,
         changes: &[ConfigChange],
-        adds_partitions: bool,
+        partitions: Option<i32>,
     ) -> CommandResult<()> {
-        if self.allow_data_loss || changes.is_empty() && !adds_partitions {
+        if self.allow_data_loss || changes.is_empty() && partitions.is_none() {
             return Ok(());
         }
+        let cluster = match admin.client().topics(std::slice::from_ref(topic), false).await {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => None,
+            cluster => Some(cluster?),
+        };
+        let count = cluster.and_then(|cluster| Some(cluster.topic(topic)?.partitions.len()));
+        let adds_partitions = partitions.and_then(|wanted| usize::try_from(wanted).ok()) > count;
         let entries = match admin.describe_configs(&Resource::Topic(topic.clone())).await {
             // Whoever may change settings may read them, so this user can only add partitions.
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {

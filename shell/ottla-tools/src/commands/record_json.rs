@@ -21,6 +21,15 @@ use super::Format;
 #[cfg(feature = "commands")]
 use super::decoding::DecodedPart;
 
+/// The field of the last line of an export that lacks records.
+pub(super) const EXPORT_ERROR: &str = "export_error";
+/// The field of the last line of an export whose order is right only within each partition.
+pub(super) const ORDER_ERROR: &str = "order_error";
+
+pub(super) fn is_order_error(line: &[u8]) -> bool {
+    line.strip_prefix(b"{\"").is_some_and(|rest| rest.starts_with(ORDER_ERROR.as_bytes()))
+}
+
 /// The maximum number of fields in a record, and of entries in its headers. Each item takes more memory than its JSON text.
 const ITEMS_MAX: usize = 1_000_000;
 
@@ -113,8 +122,9 @@ pub(super) fn from_json(
             }
             "topic" | "partition" | "offset" | "timestamp" | "timestamp_type" | "ts" | "tstype"
             | "broker" => false,
-            "export_error" => return Err(
-                "the export has failed, and may have outdated values; export with --last-by-key"
+            EXPORT_ERROR => return Err("the export has failed, so records are missing".to_owned()),
+            ORDER_ERROR => return Err(
+                "the export has failed, and may have outdated values; export with --last-by-key, or add --keep-partition"
                     .to_owned(),
             ),
             _ => return Err(format!("a record has no field \"{name:.60}\"; {PLAIN}")),

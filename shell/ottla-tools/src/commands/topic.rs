@@ -374,7 +374,7 @@ async fn alter(admin: &Admin<OsEnv>, flags: &Alter) -> CommandResult {
         return Err(Failure::Input(text.to_owned()));
     }
     for name in &flags.names {
-        flags.guard.check(admin, &Str::from(name), &changes, flags.partitions.is_some()).await?;
+        flags.guard.check(admin, &Str::from(name), &changes, flags.partitions).await?;
     }
     // Validate all changes with a dry run first, so that a mistake in a later step does not leave the command half done.
     if !flags.dry_run && (flags.names.len() > 1 || flags.replicas.is_some()) {

@@ -7,8 +7,8 @@ use crate::node::{Ended, Folder, Node, WAIT_MAX, finish, ottla, within};
 
 /// A node, and commands that use it.
 pub(crate) struct World {
-    folder: Folder,
-    node: Node,
+    pub(crate) folder: Folder,
+    pub(crate) node: Node,
 }
 
 impl World {

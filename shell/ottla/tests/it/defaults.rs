@@ -62,10 +62,11 @@ fn an_export_waits_for_an_open_transaction_or_fails() {
         ottla consume orders --isolation uncommitted -n 1
         seq 100 | ottla produce orders
         fails 'open transaction' ottla consume orders --count --timeout 2
+        ottla consume orders --exit -o jsonl --timeout 1 | fails 'records are missing' ottla produce copy -i jsonl
         ottla consume orders --count 3>&- &
         exec 3>&-
         wait"#,
-        "open\nexit 6\n101\n",
+        "open\nexit 6\nexit 2\n101\n",
     );
 }
 
@@ -89,8 +90,12 @@ fn plain_input_gets_the_schema_of_its_topic() {
         echo '{"items":{"type":"integer"}}' > list.json
         ottla schema add lists-value list.json --type json > /dev/null
         printf '[]\n[1,2]\n' | ottla produce lists
-        ottla consume lists --exit --decode"#,
-        "exit 2\nexit 3\n6 6 6 -1 {\"id\":1}exit 1\n[]\n[1,2]\n",
+        ottla consume lists --exit --decode
+        echo '"string"' > key.avsc
+        ottla schema add lists-key key.avsc > /dev/null
+        echo 'ann:[3]' | ottla produce lists -K : --schema --no-schema
+        ottla consume lists --from 2 --exit -f %k"#,
+        "exit 2\nexit 3\n6 6 6 -1 {\"id\":1}exit 1\n[]\n[1,2]\nann",
     );
 }
 
@@ -102,10 +107,13 @@ fn an_export_that_would_revive_keys_fails() {
         (record a 1 0 1; record a null 1 2; record b 1 1 1; record b 2 0 2) | ottla produce users -i jsonl --keep-partition --keep-timestamp
         fails --last-by-key ottla consume users --exit -o jsonl
         ottla consume users --exit -o jsonl | fails 'export has failed' ottla produce copy -i jsonl
+        create whole -p 2
+        ottla consume users --exit -o jsonl | ottla produce whole -i jsonl --keep-partition
+        ottla consume whole --count
         ottla consume users --last-by-key -f '%k=%v\n'
         fails --allow-data-loss ottla topic alter users -p 3
         ottla topic alter users -p 3 --allow-data-loss"#,
-        "exit 1\nexit 2\nb=2\nexit 2\nusers changed\n",
+        "exit 1\nexit 2\n4\nb=2\nexit 2\nusers changed\n",
     );
 }
 
@@ -166,7 +174,10 @@ fn a_table_in_a_folder_has_uris_and_refuses_a_column_in_another_case() {
         r#"echo '{"userId":9007199254740993}' | ottla produce t
         fails 'another case' ottla lake t --to $PWD/lake --columns userid:long --exit
         ottla lake t --to $PWD/lake --columns userId:double --exit 2>&1 | grep -o '1 with a kafka_error' | head -1
-        grep -o '"location":"file:///\|"total-position-deletes":"0"' lake/t/metadata/v1.metadata.json"#,
+        grep -o '"location":"file:///\|"total-position-deletes":"0"' lake/t/metadata/v1.metadata.json
+        # One odd record does not stop a table that has rows.
+        echo '{"USERID":1}' | ottla produce t
+        ottla lake t --to $PWD/lake --columns userId:double --exit > /dev/null"#,
         "exit 1\n1 with a kafka_error\n\"location\":\"file:///\n\"total-position-deletes\":\"0\"\n",
     );
 }

@@ -63,7 +63,7 @@ fn questions_stop_at_their_end_and_tell_what_they_left_out() {
     assert_eq!(
         out(
             &session,
-            "ottla consume t --last-by-key --where 'type(value.n) == int && value.n < 3' -f %k"
+            "ottla consume t --last-by-key --where 'type(value.n) == double && value.n < 3' -f %k"
         ),
         "b"
     );

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use crate::commands::World;
-use crate::node::{WAIT_MAX, until, within};
+use crate::node::{WAIT_MAX, finish, ottla, until, within};
 
 /// A producer learns of the end of its transaction before the markers are written. Readers need the markers.
 fn wait_for_markers(world: &World, id: &str) {
@@ -77,8 +77,9 @@ fn a_transaction_can_be_aborted_in_one_partition() {
     child.stdin.as_mut().unwrap().write_all(b"1\n").unwrap();
     world.out(&["consume", "t", "--isolation", "uncommitted", "-n", "1"]);
     assert_eq!(world.feed(&["produce", "t"], "2\n"), Some(0));
-    let read = ["consume", "t", "--exit", "--timeout", "1"];
-    assert_eq!(world.feed(&read, ""), Some(6), "the open transaction comes first");
+    let read = format!("consume t --exit --timeout 1 -b {}", world.node.address);
+    let ended = finish(ottla(&world.folder).args(read.split(' ')));
+    assert_eq!((ended.code, &*ended.out), (Some(6), ""), "the open transaction comes first");
     let find = ["txn", "find-hanging", "--max-transaction-timeout", "0"];
     assert_eq!(world.out(&find), "no transaction hangs\n");
     let abort = ["txn", "abort", "--topic", "t", "--partition", "0", "--start-offset", "0"];

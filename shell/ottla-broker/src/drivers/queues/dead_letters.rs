@@ -109,7 +109,7 @@ async fn target<E: Env>(
         return Err(format!("the topic's name must begin with {prefix}"));
     }
     let image = driver.metadata.image();
-    let source_name = Some(&name[prefix.len()..]).filter(|_| queue.settings().provides_topic);
+    let source_name = queue.settings().provides_topic.then(|| &name[prefix.len()..]);
     let is_usual = source_name.is_some_and(|source| image.topics.contains(source));
     if (is_usual || config.share.dead_letter_auto_create) && !image.topics.contains(name) {
         let source = queue.partition.log.config();

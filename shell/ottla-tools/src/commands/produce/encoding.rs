@@ -27,9 +27,9 @@ pub(super) struct EncodingFlags {
     /// The same for keys, by default with TOPIC-key.
     #[arg(long, value_name = "SUBJECT[@VERSION]", num_args = 0..=1, require_equals = true)]
     pub(super) key_schema: Option<Option<String>>,
-    /// Send the input as it is, also if the topic has a schema. Without this flag, the subjects TOPIC-value and TOPIC-key encode
-    /// it if they exist.
-    #[arg(long, conflicts_with_all = ["schema", "key_schema"])]
+    /// Send keys and values as they are, unless --schema or --key-schema is for them. Without this flag, the subjects TOPIC-value
+    /// and TOPIC-key encode them if they exist.
+    #[arg(long)]
     no_schema: bool,
     /// The Protobuf message of the values. By default the first one of the schema.
     #[arg(long, value_name = "NAME", requires = "schema")]
@@ -91,22 +91,18 @@ impl EncodingFlags {
     /// The latest schemas of the topic's own subjects, for each of `parts` that has one.
     async fn of_topic(
         &self,
-        env: &OsEnv,
-        client: Option<&Client<OsEnv>>,
-        cluster: &ClusterFlags,
+        registry: &RegistryClient,
         topic: &str,
         parts: [bool; 2],
     ) -> CommandResult<RecordEncoder> {
         let mut encoder = RecordEncoder::default();
-        let registry = RegistryFinder::new(env.clone(), &self.registry, cluster)?;
-        let Some(registry) = registry.located_if_used(client).await? else { return Ok(encoder) };
         for at in (0..2).filter(|at| parts[*at]) {
-            let found = match latest(&registry, topic, PARTS[at].0).await {
+            let found = match latest(registry, topic, PARTS[at].0).await {
                 Err(Failure::NotFound(_)) => continue,
                 found => found?,
             };
             let subject = format!("{topic}-{}", PARTS[at].0);
-            let part = PartEncoder::new(&registry, &found, subject, self.json_style).await?;
+            let part = PartEncoder::new(registry, &found, subject, self.json_style).await?;
             encoder.0[at] = Some(PartEncoder { is_found: true, ..part });
         }
         Ok(encoder)
@@ -161,7 +157,17 @@ impl RecordEncoder {
         if flags.encoding.no_schema || open_parts == [false; 2] {
             return None;
         }
-        match flags.encoding.of_topic(env, client, &flags.connection, topic, open_parts).await {
+        let mut has_registry = false;
+        let search = async {
+            let finder =
+                RegistryFinder::new(env.clone(), &flags.encoding.registry, &flags.connection)?;
+            let Some(registry) = finder.located_if_used(client).await? else {
+                return Ok(RecordEncoder::default());
+            };
+            has_registry = true;
+            flags.encoding.of_topic(&registry, topic, open_parts).await
+        };
+        match search.await {
             Ok(found) => {
                 for (own, found) in self.0.iter_mut().zip(found.0) {
                     *own = own.take().or(found);
@@ -174,11 +180,10 @@ impl RecordEncoder {
                     Some(client) => Some(stored_subjects::has_subject_of(client, topic).await),
                     None => None,
                 };
+                // Many clusters have no registry. A user who can neither find one nor see its topic may not read schemas.
                 let is_closed = match stored {
                     Some(Ok(false)) => return None,
-                    Some(Err(denied)) => {
-                        denied.exit() == Exit::Denied && !matches!(failure, Failure::Other(_))
-                    }
+                    Some(Err(denied)) => denied.exit() == Exit::Denied && !has_registry,
                     _ => false,
                 };
                 let is_fatal = !flags.dry_run && failure.exit() != Exit::Denied && !is_closed;

@@ -303,6 +303,8 @@ impl<'a> InputRecords<'a> {
                 !self.separator.is_empty() || has_schema && !self.flags.null
             }
             Input::Text => self.joins_lines() && line.trim_ascii().is_empty(),
+            // The order between partitions is of no concern if each record stays in its own.
+            Input::Jsonl if self.flags.keep_partition && record_json::is_order_error(line) => true,
             _ => line.trim_ascii().is_empty(),
         }
     }
