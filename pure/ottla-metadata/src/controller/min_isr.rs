@@ -25,7 +25,7 @@ pub(super) fn set_for_whole_cluster(
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     if !image.configs.all_brokers().contains_key(MIN_INSYNC_REPLICAS) {
-        records.push(automatic(soft.config.topic_defaults.min_insync_replicas, -1));
+        records.push(automatic(soft.config.topic_defaults.min_insync_replicas, soft.node_id));
     }
     let own = image.configs.iter().filter(|(resource, settings)| {
         resource.resource_type == ResourceType::Broker

@@ -154,7 +154,7 @@ impl Configs {
         min_isr_in_file(config).filter(|wanted| self.follows_min_isr(node_id, *wanted))
     }
 
-    /// Any controller's file raises a value that no user has stored. Only the file that has raised it lowers it, so that a typing
+    /// Any controller's file raises a value that no user has stored. Only the file that it comes from lowers it, so that a typing
     /// mistake can be corrected, and different files do not make it change back and forth.
     pub(crate) fn follows_min_isr(&self, node_id: i32, wanted: i32) -> bool {
         let known = self.min_isr_source.zip(self.stored_min_isr());

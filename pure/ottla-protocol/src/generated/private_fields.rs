@@ -452,7 +452,7 @@ impl FieldContent for SlowBroker {
 }
 
 /// The controller has stored this `min.insync.replicas` of the cluster by itself, so it may be raised. The number is the node whose
-/// file has raised it and may lower it again, or -1.
+/// file it comes from, and which may lower it again.
 #[derive(Debug)]
 pub enum StoredByController {}
 

@@ -312,14 +312,12 @@ impl Accumulator {
 
     /// Queues a batch of an old producer id as a new one. The broker has rejected it, so it is not in the log and never
     /// will be. It fails with its `last_error` if a later batch turns out to be in the log.
-    pub(super) fn requeue_as_new(&mut self, partition: &TopicPartition, mut batch: ProducerBatch) {
+    pub(super) fn requeue_as_new(&mut self, partition: &TopicPartition, batch: ProducerBatch) {
         self.in_flight -= 1;
         let Some(queue) = self.queues.get_mut(partition) else { return };
         queue.in_flight -= 1;
         queue.retrying = false;
-        (batch.sequence, batch.producer, batch.bytes) = (None, None, None);
-        let at = queue.requeued.partition_point(|other| other.number < batch.number);
-        queue.requeued.insert(at, batch);
+        queue.requeue(batch);
         self.waiting.insert(partition.clone());
     }
 
@@ -332,6 +330,14 @@ impl Accumulator {
         sent_records: usize,
     ) {
         let Some(queue) = self.queues.get_mut(partition) else { return };
+        // Later parts of a split batch wait as retries. They would be sent first, and a broker takes any sequence from a new producer.
+        let (parts, retries): (VecDeque<_>, _) = std::mem::take(&mut queue.retries)
+            .into_iter()
+            .partition(|one| one.last_error.is_none() && !one.is_in_doubt);
+        queue.retries = retries;
+        for part in parts {
+            queue.requeue(part);
+        }
         match batch.sequence.filter(|_| batch.producer == self.producer) {
             Some(first) if wrap(first, sent_records) == queue.next_sequence => {
                 queue.next_sequence = first
@@ -383,6 +389,12 @@ enum SenderWait {
 }
 
 impl PartitionQueue {
+    fn requeue(&mut self, mut batch: ProducerBatch) {
+        (batch.sequence, batch.producer, batch.bytes) = (None, None, None);
+        let at = self.requeued.partition_point(|other| other.number < batch.number);
+        self.requeued.insert(at, batch);
+    }
+
     fn has_closed_batches(&self) -> bool {
         !(self.retries.is_empty() && self.requeued.is_empty() && self.ready.is_empty())
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_client::admin::NewTopic;
 use ottla_client::{
     Admin, Consumer, ConsumerOptions, GroupProtocol, OffsetSpec, Producer, ProducerOptions,
     ProducerRecord,
@@ -14,9 +15,14 @@ use crate::world::World;
 #[test]
 fn only_the_invalid_records_of_a_batch_fail_and_the_others_keep_their_order() {
     // With small batches, later ones are in flight when one is rejected.
-    for (seed, batch_bytes) in [(1, 1 << 20), (2, 300), (3, 1)] {
+    // With a small limit of the topic, the batch is split first.
+    for (seed, batch_bytes, limit) in
+        [(1, 1 << 20, "1000000"), (2, 300, "1000000"), (3, 1, "1000000"), (4, 1 << 20, "400")]
+    {
         World::run(seed, 1, async |world| {
-            world.create_topic("t", 1).await;
+            let configs = vec![("max.message.bytes".into(), limit.into())];
+            let topic = NewTopic { configs, ..NewTopic::new("t").partitions(1) };
+            Admin::new(world.client()).create_topic(&topic, false).await.unwrap();
             let producer = Producer::new(
                 world.client(),
                 ProducerOptions { batch_bytes, ..Default::default() },

@@ -37,6 +37,17 @@ fn a_new_group_keeps_its_failed_jobs_as_long_as_their_topic_does() {
 }
 
 #[test]
+fn a_user_without_rights_on_schemas_sends_and_works_on_binary_jobs() {
+    let start = format!(
+        "{START} -s authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer -s allow.everyone.if.no.acl.found=true"
+    );
+    let script = r"ottla acl allow other --consumer --topic _schemas --group other $S
+        printf '\0\0\0\30ftyp\n' | ottla produce films $S
+        ottla queue work films --exit $S -- od -An -tx1";
+    BashSession::new("", &start).check(script, true, "00 00 00 18 66");
+}
+
+#[test]
 fn the_default_group_of_a_webhook_belongs_to_one_url() {
     prints(
         r#"create alerts

@@ -1,5 +1,6 @@
 //! Decodes the records of a worker by their schemas. Unlike the decoder of `consume`, it outlives failures of the registry.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_client::{Client, ConsumedRecord};
@@ -15,6 +16,7 @@ pub(super) struct JobDecoder {
     /// The decoder, and the next time at which it forgets which schema ids were unknown. A worker runs for months, and a schema may
     /// be registered after the first record with its id was read. After a failure this is `None`, and the next job creates a new one.
     decoder: tokio::sync::Mutex<Option<(RecordDecoder, MonoTime)>>,
+    has_decoded: AtomicBool,
     client: Client<OsEnv>,
     registry: RegistryFlags,
     connection: ClusterFlags,
@@ -31,6 +33,7 @@ impl JobDecoder {
     ) -> CommandResult<JobDecoder> {
         let mut new = JobDecoder {
             decoder: tokio::sync::Mutex::default(),
+            has_decoded: AtomicBool::new(false),
             client: client.clone(),
             registry: registry.clone(),
             connection: connection.clone(),
@@ -54,12 +57,12 @@ impl JobDecoder {
         })
     }
 
-    /// Whether the user has named no registry, and the cluster has no schemas.
+    /// Whether nothing shows that there is a registry. One that has decoded a record is only away.
     pub(super) async fn has_no_schemas(&self) -> bool {
         let finder =
             RegistryFinder::new(self.client.env().clone(), &self.registry, &self.connection);
         let Ok(finder) = finder else { return false };
-        finder.is_unused(&self.client).await.unwrap_or(false)
+        !self.has_decoded.load(Ordering::Relaxed) && finder.is_absent(&self.client).await
     }
 
     async fn try_decode(
@@ -78,6 +81,7 @@ impl JobDecoder {
             decoder.forget_unknown();
         }
         let parts = decoder.decode(record, [needs_key || record.value.is_none(), true]).await?;
+        self.has_decoded.fetch_or(parts.iter().any(Option::is_some), Ordering::Relaxed);
         let fault = decoder.take_value_fault();
         *slot = Some((decoder, forgets_unknown_at));
         Ok((parts, fault))

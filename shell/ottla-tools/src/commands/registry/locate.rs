@@ -85,22 +85,22 @@ impl RegistryFinder {
         }
         let silent = || Failure::Unreachable(format!("{} does not answer", self.bootstrap));
         let client = client.ok_or_else(silent)?;
-        if self.is_unused(client).await? {
+        if schemas_topic_error(client).await? == ErrorCode::UnknownTopicOrPartition.code() {
             return Ok(None);
         }
         Ok(Some(self.located_by(client).await?.registry))
     }
 
-    /// Whether the user has named no registry, and the cluster has no schemas.
-    pub(in crate::commands) async fn is_unused(
-        &self,
-        client: &Client<OsEnv>,
-    ) -> CommandResult<bool> {
-        let topic = Str::from_static("_schemas");
-        let cluster = client.metadata(Some(std::slice::from_ref(&topic))).await?;
-        let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        Ok(self.is_guessed
-            && cluster.topics.get(&topic).is_none_or(|one| one.error_code == unknown))
+    /// Whether the user has named no registry, and the cluster has no schemas, or the user can neither see their topic nor find one.
+    pub(in crate::commands) async fn is_absent(self, client: &Client<OsEnv>) -> bool {
+        self.is_guessed
+            && match schemas_topic_error(client).await {
+                Ok(code) if code == ErrorCode::TopicAuthorizationFailed.code() => {
+                    self.located_by(client).await.is_err()
+                }
+                Ok(code) => code == ErrorCode::UnknownTopicOrPartition.code(),
+                Err(_) => false,
+            }
     }
 
     /// Replaces a guessed address by one that the brokers name.
@@ -163,6 +163,14 @@ impl RegistryFinder {
             )
         }))
     }
+}
+
+/// The error code with which the cluster describes `_schemas`.
+async fn schemas_topic_error(client: &Client<OsEnv>) -> CommandResult<i16> {
+    let topic = Str::from_static("_schemas");
+    let cluster = client.metadata(Some(std::slice::from_ref(&topic))).await?;
+    let unknown = ErrorCode::UnknownTopicOrPartition.code();
+    Ok(cluster.topics.get(&topic).map_or(unknown, |one| one.error_code))
 }
 
 const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
