@@ -47,7 +47,7 @@ impl DeclaredColumns {
     }
 
     /// The paths of the columns that are not nested.
-    pub(crate) fn paths(&self) -> Vec<String> {
+    pub fn paths(&self) -> Vec<String> {
         self.entries().into_iter().map(|(path, _)| path).collect()
     }
 

@@ -308,8 +308,10 @@ impl<'a, E: Env> TableWriter<'a, E> {
         let earlier_error_rows = metadata.properties.error_rows.count;
         let mut properties = metadata.properties.clone();
         properties.settings = self.settings();
-        let has_new_columns = self.table.state.rows() == 0
-            || properties.settings.columns != metadata.properties.settings.columns;
+        let old_columns = match self.table.state.rows() {
+            0 => Vec::new(),
+            _ => metadata.properties.settings.columns.paths(),
+        };
         let mut encoder = RowEncoder::new(
             &mut pending,
             &self.history.schemas,
@@ -331,9 +333,11 @@ impl<'a, E: Env> TableWriter<'a, E> {
             files.push(file);
         }
         let empty_columns = encoder.empty_declared_columns();
-        if has_new_columns
-            && self.lake.options.settings.columns.is_some()
-            && let Some(field) = encoder.field_in_other_case(&empty_columns)
+        let new_columns = Vec::from_iter(
+            empty_columns.iter().filter(|path| !old_columns.contains(path)).cloned(),
+        );
+        if self.lake.options.settings.columns.is_some()
+            && let Some(field) = encoder.field_in_other_case(&new_columns)
         {
             return Err(LakeError::Refused(format!(
                 "the records of {topic} have the field {field:?}, but --columns has it in another case, so its column would stay null; \

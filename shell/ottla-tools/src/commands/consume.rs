@@ -381,7 +381,7 @@ impl ConsumeLoop<'_> {
                 signal = signals.next() => {
                     return Ok(match signal {
                         Signal::Interrupt => Exit::Interrupted,
-                        Signal::Terminate if self.query.needs_end() => Exit::Interrupted,
+                        Signal::Terminate if self.ends.is_some() => Exit::Interrupted,
                         Signal::Terminate => Exit::Done,
                     });
                 }

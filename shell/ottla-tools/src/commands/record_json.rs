@@ -124,7 +124,8 @@ pub(super) fn from_json(
             | "broker" => false,
             EXPORT_ERROR => return Err("the export has failed, so records are missing".to_owned()),
             ORDER_ERROR => return Err(
-                "the export has failed, and may have outdated values; export with --last-by-key, or add --keep-partition"
+                "the export has failed, and may have outdated values; export with --last-by-key, or add --keep-partition and \
+                 --keep-timestamp"
                     .to_owned(),
             ),
             _ => return Err(format!("a record has no field \"{name:.60}\"; {PLAIN}")),

@@ -7,6 +7,7 @@ mod locate;
 mod lookup;
 
 pub(super) use access::{RegistryFinder, checked_url};
+pub(super) use locate::RegistryAbsence;
 pub use lookup::SchemaLookup;
 pub(super) use lookup::schema_route;
 

@@ -66,18 +66,22 @@ fn the_default_group_of_a_webhook_belongs_to_one_url() {
 fn an_export_waits_for_an_open_transaction_or_fails() {
     prints(
         r#"create orders
+        echo first | ottla produce orders
         mkfifo input
         ottla produce orders --transactional-id other < input &
         exec 3> input
         echo open >&3
-        ottla consume orders --isolation uncommitted -n 1
+        ottla consume orders --isolation uncommitted -n 2
         seq 100 | ottla produce orders
         fails 'open transaction' ottla consume orders --count --timeout 2
         ottla consume orders --exit -o jsonl --timeout 1 | fails 'records are missing' ottla produce copy -i jsonl
+        mkfifo export
+        ottla consume orders --exit -o jsonl > export 3>&- &
+        { read -r first; kill $!; grep -c export_error; } < export
         ottla consume orders --count 3>&- &
         exec 3>&-
         wait"#,
-        "open\nexit 6\nexit 2\n101\n",
+        "first\nopen\nexit 6\nexit 2\n1\n102\n",
     );
 }
 
@@ -105,8 +109,11 @@ fn plain_input_gets_the_schema_of_its_topic() {
         echo '"string"' > key.avsc
         ottla schema add lists-key key.avsc > /dev/null
         echo 'ann:[3]' | ottla produce lists -K : --schema --no-schema
-        ottla consume lists --from 2 --exit -f %k"#,
-        "exit 2\nexit 3\n6 6 6 -1 {\"id\":1}exit 1\n[]\n[1,2]\nann",
+        ottla consume lists --from 2 --exit -f '%k\n'
+        ottla schema add logs-value key.avsc > /dev/null
+        printf '[1/3 building\n\ndone\n' | ottla produce logs
+        ottla consume logs --count"#,
+        "exit 2\nexit 3\n6 6 6 -1 {\"id\":1}exit 1\n[]\n[1,2]\nann\n3\n",
     );
 }
 
@@ -118,13 +125,14 @@ fn an_export_that_would_revive_keys_fails() {
         (record a 1 0 1; record a null 1 2; record b 1 1 1; record b 2 0 2) | ottla produce users -i jsonl --keep-partition --keep-timestamp
         fails --last-by-key ottla consume users --exit -o jsonl
         ottla consume users --exit -o jsonl | fails 'export has failed' ottla produce copy -i jsonl
-        create whole -p 2
-        ottla consume users --exit -o jsonl | ottla produce whole -i jsonl --keep-partition
+        create whole half -p 2
+        ottla consume users --exit -o jsonl | fails --keep-timestamp ottla produce half -i jsonl --keep-partition
+        ottla consume users --exit -o jsonl | ottla produce whole -i jsonl --keep-partition --keep-timestamp
         ottla consume whole --count
         ottla consume users --last-by-key -f '%k=%v\n'
         fails --allow-data-loss ottla topic alter users -p 3
         ottla topic alter users -p 3 --allow-data-loss"#,
-        "exit 1\nexit 2\n4\nb=2\nexit 2\nusers changed\n",
+        "exit 1\nexit 2\nexit 2\n4\nb=2\nexit 2\nusers changed\n",
     );
 }
 

@@ -75,6 +75,9 @@ struct PartEncoder {
     subject: String,
     /// Whether the schema was found automatically under the topic's subject, instead of being named by the user.
     is_found: bool,
+    /// Whether a line or a key such as `ann` is the string itself. So it is for a found schema that takes any string, and not just base64 or
+    /// names.
+    takes_plain_text: bool,
     schema: ParsedSchema,
     path: Vec<i32>,
     style: JsonStyle,
@@ -103,7 +106,9 @@ impl EncodingFlags {
             };
             let subject = format!("{topic}-{}", PARTS[at].0);
             let part = PartEncoder::new(registry, &found, subject, self.json_style).await?;
-            encoder.0[at] = Some(PartEncoder { is_found: true, ..part });
+            let takes_plain_text =
+                part.schema.from_json_in(part.style, &part.path, "\"?\"").is_ok();
+            encoder.0[at] = Some(PartEncoder { is_found: true, takes_plain_text, ..part });
         }
         Ok(encoder)
     }
@@ -133,6 +138,7 @@ impl PartEncoder {
             id,
             subject,
             is_found: false,
+            takes_plain_text: false,
             schema,
             path: Vec::new(),
             style: style_flag.into(),
@@ -232,8 +238,9 @@ impl RecordEncoder {
         Ok(encoder)
     }
 
-    pub(super) fn encodes_values(&self) -> bool {
-        self.0[1].is_some()
+    /// Whether each value must be JSON, which may span lines and cannot be empty.
+    pub(super) fn needs_json_values(&self) -> bool {
+        self.0[1].as_ref().is_some_and(|part| !part.takes_plain_text)
     }
 
     pub(super) fn schemas(&self) -> LoadSchemas<'_> {
@@ -255,8 +262,10 @@ impl RecordEncoder {
         for ((encoder, (part, header)), bytes) in
             self.0.iter().zip(PARTS).zip([&mut record.key, &mut record.value])
         {
-            let (Some(PartEncoder { id, schema, path, style, is_found, .. }), Some(json)) =
-                (encoder, bytes.as_deref())
+            let (
+                Some(PartEncoder { id, schema, path, style, is_found, takes_plain_text, .. }),
+                Some(json),
+            ) = (encoder, bytes.as_deref())
             else {
                 continue;
             };
@@ -281,19 +290,14 @@ impl RecordEncoder {
                 continue;
             }
             let json = std::str::from_utf8(json).map_err(|_| format!("the {part} is not UTF-8"))?;
-            // A line or a key such as `ann` is the string itself, if the schema takes any string, and not just base64 or names.
-            let as_string = |error| {
-                let string = |text: &str| {
-                    schema.from_json_in(*style, path, &serde_json::Value::from(text).to_string())
-                };
-                match *is_found
-                    && !is_table
-                    && !json.trim_start().starts_with('{')
-                    && string("?").is_ok()
-                {
-                    true => string(json),
-                    false => Err(error),
+            let as_string = |error| match *takes_plain_text
+                && !is_table
+                && !json.trim_start().starts_with('{')
+            {
+                true => {
+                    schema.from_json_in(*style, path, &serde_json::Value::from(json).to_string())
                 }
+                false => Err(error),
             };
             let payload = schema
                 .from_json_in(*style, path, json)

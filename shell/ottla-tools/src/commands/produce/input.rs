@@ -293,18 +293,24 @@ impl<'a> InputRecords<'a> {
     fn joins_lines(&self) -> bool {
         self.flags.input == Input::Text
             && self.separator.is_empty()
-            && self.encoder.encodes_values()
+            && self.encoder.needs_json_values()
     }
 
     fn is_blank(&self, line: &[u8]) -> bool {
-        let has_schema = self.encoder.encodes_values();
+        let needs_json = self.encoder.needs_json_values();
         match self.flags.input {
             Input::Text if line.is_empty() => {
-                !self.separator.is_empty() || has_schema && !self.flags.null
+                !self.separator.is_empty() || needs_json && !self.flags.null
             }
             Input::Text => self.joins_lines() && line.trim_ascii().is_empty(),
-            // The order between partitions is of no concern if each record stays in its own.
-            Input::Jsonl if self.flags.keep_partition && record_json::is_order_error(line) => true,
+            // The order between partitions is of no concern if each record keeps its own, and its time.
+            Input::Jsonl
+                if self.flags.keep_partition
+                    && self.flags.keep_timestamp
+                    && record_json::is_order_error(line) =>
+            {
+                true
+            }
             _ => line.trim_ascii().is_empty(),
         }
     }

@@ -83,10 +83,7 @@ impl JobInput {
         decoder: Option<&JobDecoder>,
     ) -> Result<Bytes, JobOutcome> {
         let (parts, _) = match decoder {
-            Some(decoder) => match decoder.decode(record, self == JobInput::Jsonl).await {
-                Err(_) if decoder.has_no_schemas().await => DecodedJob::default(),
-                decoded => decoded?,
-            },
+            Some(decoder) => decoder.decode_if_used(record, self == JobInput::Jsonl).await?,
             None => DecodedJob::default(),
         };
         match (self, parts) {

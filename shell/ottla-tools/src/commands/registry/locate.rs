@@ -91,16 +91,20 @@ impl RegistryFinder {
         Ok(Some(self.located_by(client).await?.registry))
     }
 
-    /// Whether the user has named no registry, and the cluster has no schemas, or the user can neither see their topic nor find one.
-    pub(in crate::commands) async fn is_absent(self, client: &Client<OsEnv>) -> bool {
-        self.is_guessed
-            && match schemas_topic_error(client).await {
-                Ok(code) if code == ErrorCode::TopicAuthorizationFailed.code() => {
-                    self.located_by(client).await.is_err()
-                }
-                Ok(code) => code == ErrorCode::UnknownTopicOrPartition.code(),
-                Err(_) => false,
-            }
+    /// Why there seems to be no registry, if the user has named none.
+    pub(in crate::commands) async fn absence(
+        mut self,
+        client: &Client<OsEnv>,
+    ) -> Option<RegistryAbsence> {
+        self.registry.timeout = self.registry.timeout.min(BROKER_WAIT_MAX);
+        if !self.is_guessed {
+            return None;
+        }
+        let code = schemas_topic_error(client).await.ok()?;
+        if code == ErrorCode::TopicAuthorizationFailed.code() {
+            return self.located_by(client).await.is_err().then_some(RegistryAbsence::NotFound);
+        }
+        (code == ErrorCode::UnknownTopicOrPartition.code()).then_some(RegistryAbsence::NoSchemas)
     }
 
     /// Replaces a guessed address by one that the brokers name.
@@ -163,6 +167,14 @@ impl RegistryFinder {
             )
         }))
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::commands) enum RegistryAbsence {
+    /// The cluster has no topic `_schemas`.
+    NoSchemas,
+    /// The user can neither see that topic nor find a registry.
+    NotFound,
 }
 
 /// The error code with which the cluster describes `_schemas`.
