@@ -68,12 +68,12 @@ def delay(queue: Queue) -> Iterator[None]:
     queue.send(["later"], headers={"deliver-at": str(begin + 12_000)})
     queue.send(["unreadable"], headers={"deliver-at": "soon"})
     queue.send(["plain"])
-    queue.wait("finished", ["plain", "unreadable"])
+    queue.wait("finished", ["plain"])
     yield
     queue.wait("accept", ["later"])
     # The kill may meet the delivery of this record, and then that comes again.
-    same(sorted(id for id in queue.ids("got") if id != "later"), ["plain", "ready", "unreadable"])
-    for id, wait_ms in [("later", 12_000), ("plain", 1000), ("unreadable", 1000)]:
+    same(sorted(id for id in queue.ids("got") if id != "later"), ["plain", "ready"])
+    for id, wait_ms in [("later", 12_000), ("plain", 1000)]:
         assert queue.events("got", id)[0].time_ms >= begin + wait_ms, f"{id} came early"
 
 

@@ -94,6 +94,12 @@ pub(super) async fn plan(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Co
             command = command.joined(flag, subject);
         }
     }
+    if [key_format, &formats[1]]
+        .iter()
+        .any(|format| matches!(format, TypedFormat::Text | TypedFormat::Hex))
+    {
+        command = command.flag("--no-schema");
+    }
     let record = ProducerRecord {
         topic: topic.name.clone(),
         partition,
