@@ -29,7 +29,7 @@ after(async () => {
   cluster.stop()
 })
 
-const write = lines => cluster.ottla(['produce', 'stock', '-K', ':', '-Z'], lines)
+const write = lines => cluster.ottla(['produce', 'stock', '-K', ':', '-Z', '--no-schema'], lines)
 
 let step = 0
 /** Waits for a status. The values must be right at that moment. */

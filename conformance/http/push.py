@@ -195,7 +195,7 @@ def a_paused_worker_leaves_its_records_to_another(scene: Scene) -> None:
     with scene.pushing() as pusher:
         pusher.line("paused")
         scene.url = url
-        assert "20 accepted" in scene.push()
+        assert "20 accepted" in scene.push(f"-g {scene.topic}-push")
 
 
 def a_stopped_run_fails(scene: Scene) -> None:
@@ -339,7 +339,7 @@ def values_are_decoded_and_filtered(scene: Scene) -> None:
     registry = f"--registry http://{scene.node.settings['ottla.http.listen']}"
     scene.run(f"schema add {scene.topic}-value {scene.folder}/alert.avsc {registry}")
     scene.produce('{"level":10000}', '{"level":5}', flags=f"--schema {registry}")
-    scene.produce('{"other":1}')
+    scene.produce('{"other":1}', flags="--no-schema")
     scene.receiver.start()
     with scene.pushing(f"--registry http://127.0.0.1:{free_port()} -g absent") as pusher:
         pusher.line("paused: cannot reach the registry")

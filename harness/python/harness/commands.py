@@ -35,7 +35,11 @@ def ottla(words: str, text: str = "", code: int = 0, **variables: str) -> str:
 
 
 def records(cluster: str, topic: str) -> list[dict[str, Any]]:
-    found = map(json.loads, ottla(f"consume {topic} -e -o jsonl -b {cluster}").splitlines())
+    done = attempt(f"consume {topic} -e -o jsonl -b {cluster}")
+    lines = [json.loads(line) for line in done.stdout.splitlines()]
+    # The order between partitions is of no concern here.
+    found = [line for line in lines if "order_error" not in line]
+    assert done.returncode == len(lines) - len(found), done
     return sorted(found, key=lambda record: (record["partition"], record["offset"]))
 
 
