@@ -3,7 +3,7 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
-  apply keycloak http mirror backup routine overload tier lake chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  apply kerberos pages keycloak http mirror backup routine overload tier lake chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 all-features dist)
@@ -114,6 +114,23 @@ long_lake() {
   step needs weed conformance/python/.venv/bin/python conformance/lake/catalog.py "$ottla" --spark "$scratch/$runtime-$version.jar" \
     --old "$("$xtask" released 0.6.0)"
   step env OTTLA_FIRST_SEED="$seed" OTTLA_LAKE_SEEDS=1000 OTTLA_LAKE_COMMITS=10000 cargo test --release --locked -p ottla-lake --test it
+}
+long_kerberos() {
+  optimized
+  PATH=$PATH:/usr/sbin
+  tool krb5kdc with_apt krb5-kdc krb5-admin-server krb5-user kcat libsasl2-modules-gssapi-mit libkrb5-dev
+  step needs krb5kdc conformance/kerberos/run "$ottla" --kafka 4.4.0
+}
+long_pages() {
+  optimized
+  tool chromium with_apt chromium
+  tool nginx from_debian nginx
+  must npm ci --prefix examples --no-audit --no-fund
+  must npm ci --prefix conformance/console --no-audit --no-fund
+  step needs chromium env OTTLA="$ottla" npm run --prefix examples pages
+  step needs chromium env CLUSTERS=three OTTLA="$ottla" npm test --prefix conformance/console
+  step needs chromium needs nginx env OTTLA="$ottla" npm run --prefix conformance/console proxies
+  step needs chromium needs nginx env OTTLA="$ottla" npm run --prefix conformance/console sign-on
 }
 long_keycloak() {
   local version=26.7.3
