@@ -112,8 +112,10 @@ fn plain_input_gets_the_schema_of_its_topic() {
         ottla consume lists --from 2 --exit -f '%k\n'
         ottla schema add logs-value key.avsc > /dev/null
         printf '[1/3 building\n\ndone\n' | ottla produce logs
-        ottla consume logs --count"#,
-        "exit 2\nexit 3\n6 6 6 -1 {\"id\":1}exit 1\n[]\n[1,2]\nann\n3\n",
+        ottla consume logs --count
+        printf '[\n4\n]\n\n' | ottla produce lists
+        ottla consume lists --from 3 --exit --decode"#,
+        "exit 2\nexit 3\n6 6 6 -1 {\"id\":1}exit 1\n[]\n[1,2]\nann\n3\n[4]\n",
     );
 }
 

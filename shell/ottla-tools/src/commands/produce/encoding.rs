@@ -106,8 +106,9 @@ impl EncodingFlags {
             };
             let subject = format!("{topic}-{}", PARTS[at].0);
             let part = PartEncoder::new(registry, &found, subject, self.json_style).await?;
-            let takes_plain_text =
-                part.schema.from_json_in(part.style, &part.path, "\"?\"").is_ok();
+            let takes = |json| part.schema.from_json_in(part.style, &part.path, json).is_ok();
+            // A JSON Schema without a type takes any string too, but is meant for documents.
+            let takes_plain_text = takes("\"?\"") && !takes("[]");
             encoder.0[at] = Some(PartEncoder { is_found: true, takes_plain_text, ..part });
         }
         Ok(encoder)
