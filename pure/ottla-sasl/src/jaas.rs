@@ -151,6 +151,11 @@ pub fn kerberos_file_in(jvm_options: &str) -> Option<&str> {
     path_after(jvm_options, "-Djava.security.krb5.conf=")
 }
 
+/// The value that the options of a JVM give a system property.
+pub fn property_in<'a>(jvm_options: &'a str, name: &str) -> Option<&'a str> {
+    path_after(jvm_options, &format!("-D{name}="))
+}
+
 fn path_after<'a>(jvm_options: &'a str, option: &str) -> Option<&'a str> {
     let (_, rest) = jvm_options.rsplit_once(option)?;
     // A second `=` tells Java to read no other file.

@@ -28,6 +28,9 @@ pub struct TicketAcceptor {
     sequence: u32,
     /// A client that asks for mutual authentication gets a reply with a new key. Its next token is empty.
     is_mutual: bool,
+    /// Sequence numbers count only if the client asks for order, or for the detection of replays (RFC 2743, section 1.2.3). gokrb5, the
+    /// library of the Go clients, asks for neither, and sends 0.
+    checks_sequence: bool,
     has_offered_layers: bool,
 }
 
@@ -79,12 +82,14 @@ impl TicketAcceptor {
         }
         // The authorization id after the choice is ignored, because kafka-python sends the service's name there.
         match tokens::unwrap(&self.key, Sender::Initiator, token) {
-            Some((sequence, choice)) if sequence == self.sequence => match choice[..] {
-                [1, _, _, _, ..] => Ok(AcceptorStep::Done(self.user)),
-                _ => Err(lasting(
-                    "the client has chosen a security layer, but Kafka has none; use SASL_SSL",
-                )),
-            },
+            Some((sequence, choice)) if sequence == self.sequence || !self.checks_sequence => {
+                match choice[..] {
+                    [1, _, _, _, ..] => Ok(AcceptorStep::Done(self.user)),
+                    _ => Err(lasting(
+                        "the client has chosen a security layer, but Kafka has none; use SASL_SSL",
+                    )),
+                }
+            }
             _ => Err(lasting("the client's last token was altered, or belongs to another login")),
         }
     }
@@ -122,16 +127,14 @@ impl TicketChecks<'_> {
         })?;
         let made_ms = self.check_times(&client, &ticket, &authenticator)?;
         // Another protocol's authenticator for the same service lacks this checksum.
-        if authenticator
-            .cksum
-            .0
-            .as_ref()
-            .is_none_or(|checksum| number_of(&checksum.cksumtype) != GSS_CHECKSUM)
-        {
+        let checksum = authenticator.cksum.0.as_ref();
+        let Some(checksum) = checksum.filter(|one| number_of(&one.cksumtype) == GSS_CHECKSUM)
+        else {
             return Err(lasting(format!(
                 "the authenticator of {client} is not one of the GSS-API"
             )));
-        }
+        };
+        let checks_sequence = tokens::asks_for_sequence(&checksum.checksum.0.0);
         let subkey = authenticator.subkey.0.as_ref().map(|key| key_of(key)).transpose();
         let subkey = subkey.map_err(|number| {
             lasting(format!("the subkey of {client} {}", unsupported_type(number)))
@@ -158,6 +161,7 @@ impl TicketChecks<'_> {
                 .as_ref()
                 .map_or(0, |number| number_of(number) as u32),
             is_mutual: bits_of(&request.ap_options) & MUTUAL_REQUIRED != 0,
+            checks_sequence,
             has_offered_layers: false,
         });
         if !acceptor.is_mutual {
@@ -180,14 +184,10 @@ impl TicketChecks<'_> {
         Ok(AcceptorStep::Continue(acceptor, tokens::reply(&reply)))
     }
 
+    /// As in Java, the key decides and not the name. In Active Directory all names of an account share its keys, and names have no case.
     fn open_ticket(&self, ticket: &TicketInner) -> Result<EncTicketPartInner, TicketRefusal> {
         let service = self.service;
         let named = principal_of(&ticket.sname, &ticket.realm);
-        if named != *service {
-            return Err(lasting(format!(
-                "the ticket is for {named}, but this listener is {service}; the client's sasl.kerberos.service.name and the host name to which it connects must give that principal"
-            )));
-        }
         let number = number_of(&ticket.enc_part.etype);
         let of = EncryptionType::by_number(number).ok_or_else(|| {
             lasting(format!("the ticket for {service} {}", unsupported_type(number)))
@@ -195,6 +195,11 @@ impl TicketChecks<'_> {
         let Some(plain) =
             self.keys.of_type(of).find_map(|key| decrypt(key, KeyUsage::Ticket, &ticket.enc_part))
         else {
+            if !named.is_like(service) {
+                return Err(lasting(format!(
+                    "the ticket is for {named}, but this listener is {service}; the client's sasl.kerberos.service.name and the host name to which it connects must give that principal, or another name of its account"
+                )));
+            }
             let version = ticket.enc_part.kvno.0.as_ref().map_or(0, |version| number_of(version));
             let newest = self.keys.newest_version();
             let advice = if version < newest.into() {

@@ -9,6 +9,7 @@ use ottla_trees::IndirectSort;
 
 use crate::crypto::{EncryptionType, Key};
 use crate::principal::Principal;
+use crate::realms::RealmSettings;
 use crate::stored_fields::StoredFields;
 
 pub(crate) struct Keytab(Vec<KeytabEntry>);
@@ -20,8 +21,8 @@ struct KeytabEntry {
     key: Option<Key>,
 }
 
-/// The keys of one principal with their versions, the newest first. There is at least one.
-#[derive(PartialEq)]
+/// The keys of one principal with their versions, the newest first.
+#[derive(Default, PartialEq)]
 pub(crate) struct PrincipalKeys(pub(crate) Vec<(u32, Key)>);
 
 impl Keytab {
@@ -29,6 +30,7 @@ impl Keytab {
         const DAMAGED: &str = "is damaged or cut short; write it again with ktadd";
         let entries = bytes
             .strip_prefix(&[5, 2])
+            .or(bytes.is_empty().then_some(bytes))
             .ok_or("is not a keytab as ktadd, ktutil or ktpass writes it")?;
         let mut rest = StoredFields(entries);
         let mut entries = Vec::new();
@@ -47,8 +49,11 @@ impl Keytab {
 
     pub(crate) fn keys_of(self, principal: &Principal) -> Result<PrincipalKeys, String> {
         const NAMED_MAX: usize = 5;
-        let (own, others): (Vec<_>, Vec<_>) =
-            self.0.into_iter().partition(|entry| entry.principal == *principal);
+        // At MIT's KDC, names that differ in case are different principals. So the exact name wins.
+        let has_exact = self.0.iter().any(|entry| entry.principal == *principal);
+        let (own, others): (Vec<_>, Vec<_>) = self.0.into_iter().partition(|entry| {
+            entry.principal == *principal || !has_exact && entry.principal.is_like(principal)
+        });
         if own.is_empty() {
             let names = BTreeSet::from_iter(others.iter().map(|entry| entry.principal.to_string()));
             let names = Vec::from_iter(names.into_iter().take(NAMED_MAX)).join(", ");
@@ -82,14 +87,21 @@ impl PrincipalKeys {
         path: &Path,
         principal: &Principal,
     ) -> Result<PrincipalKeys, String> {
+        PrincipalKeys::find(disk, path, principal)?
+    }
+
+    /// The outer error says that the file cannot be read as a keytab, the inner one that it has no key for the principal.
+    pub(crate) fn find(
+        disk: &impl Disk,
+        path: &Path,
+        principal: &Principal,
+    ) -> Result<Result<PrincipalKeys, String>, String> {
         let name = path.display();
         let bytes = disk
             .read_file(path, KEYTAB_BYTES_MAX)
             .map_err(|error| format!("cannot read the keytab {name}: {error}"))?;
-        let keytab = Keytab::parse(&bytes).map_err(str::to_owned);
-        keytab
-            .and_then(|keytab| keytab.keys_of(principal))
-            .map_err(|fault| format!("the keytab {name} {fault}"))
+        let keytab = Keytab::parse(&bytes).map_err(|fault| format!("the keytab {name} {fault}"))?;
+        Ok(keytab.keys_of(principal).map_err(|fault| format!("the keytab {name} {fault}")))
     }
 
     /// All versions count, because some tools write 0 or 1 for each.
@@ -98,14 +110,18 @@ impl PrincipalKeys {
     }
 
     pub(crate) fn newest_version(&self) -> u32 {
-        self.0[0].0
+        self.0.first().map_or(0, |(version, _)| *version)
     }
 }
 
 /// The keytab that Java's `Krb5LoginModule` would use.
-pub(crate) fn keytab_of(module: &LoginModule) -> Option<PathBuf> {
-    let is_off = module.option("useKeyTab").is_some_and(|word| word.eq_ignore_ascii_case("false"));
-    if is_off { None } else { module.option("keyTab").map(file_path) }
+pub(crate) fn keytab_of(module: &LoginModule, realms: &RealmSettings) -> Option<PathBuf> {
+    let named = module.option("keyTab");
+    match module.option("useKeyTab") {
+        Some(word) if word.eq_ignore_ascii_case("false") => None,
+        Some(_) => named.or(realms.default_keytab()).map(file_path),
+        None => named.map(file_path),
+    }
 }
 
 /// Both Java and MIT Kerberos take the prefix `FILE:`.

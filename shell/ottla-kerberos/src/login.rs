@@ -107,7 +107,7 @@ impl KerberosLogin {
         let is_on =
             |name| module.option(name).is_some_and(|word| word.eq_ignore_ascii_case("true"));
         let mut held = HeldTickets::default();
-        let source = match (keytab_of(module), client) {
+        let source = match (keytab_of(module, &realms), client) {
             (Some(path), Some(client)) => {
                 let usable = PrincipalKeys::read(disk, &path, &client)
                     .and_then(|keys| realms.kdcs(&client.realm).map(|_| keys));

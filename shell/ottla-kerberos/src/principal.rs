@@ -53,6 +53,17 @@ impl Principal {
         }
     }
 
+    /// Whether the names are equal if case is ignored, as it is by Active Directory and by Java's search in a keytab.
+    pub(crate) fn is_like(&self, other: &Principal) -> bool {
+        self.realm.eq_ignore_ascii_case(&other.realm)
+            && self.components.len() == other.components.len()
+            && self
+                .components
+                .iter()
+                .zip(&other.components)
+                .all(|(own, theirs)| own.eq_ignore_ascii_case(theirs))
+    }
+
     /// The realm whose tickets this service issues, if it is such a service.
     pub(crate) fn granted_realm(&self) -> Option<&str> {
         match &self.components[..] {

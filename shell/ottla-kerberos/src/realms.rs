@@ -34,7 +34,19 @@ impl RealmSettings {
                 settings.add_file(disk, Path::new(path), &mut files_left)?;
             }
         }
+        settings.override_by_jvm(&options);
         Ok(settings)
+    }
+
+    /// Java takes the default realm and its KDCs from two properties, if both are set. Colons separate the KDCs.
+    fn override_by_jvm(&mut self, options: &str) {
+        if let Some(realm) = jaas::property_in(options, "java.security.krb5.realm")
+            && let Some(kdcs) = jaas::property_in(options, "java.security.krb5.kdc")
+        {
+            self.values.insert("libdefaults/default_realm".to_owned(), vec![realm.to_owned()]);
+            let kdcs = kdcs.split(':').map(str::to_owned).collect();
+            self.values.insert(format!("realms/{realm}/kdc"), kdcs);
+        }
     }
 
     fn add_file(
@@ -84,7 +96,7 @@ impl RealmSettings {
         if text.contains('\0') {
             return Err("save this file as UTF-8".to_owned());
         }
-        let mut path: Vec<&str> = Vec::new();
+        let mut path: Vec<String> = Vec::new();
         for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
             if line.starts_with(['#', ';']) {
                 continue;
@@ -94,7 +106,8 @@ impl RealmSettings {
                     include(self, named.trim(), word == "includedir")?
                 }
                 _ if line.starts_with('[') => {
-                    path = Vec::from_iter(line[1..].split(']').next().map(str::trim))
+                    let section = line[1..].split(']').next().unwrap_or_default().trim();
+                    path = vec![section.to_ascii_lowercase()]
                 }
                 _ if line.starts_with('}') => path.truncate(path.len().saturating_sub(1).max(1)),
                 // The brace may stand in the next line.
@@ -105,7 +118,7 @@ impl RealmSettings {
                     if path.len() == DEPTH_MAX {
                         return Err("a closing brace is missing".to_owned());
                     }
-                    path.push(name.trim());
+                    path.push(name.trim().to_owned());
                 }
                 (Some((name, value)), _) => {
                     let key = format!("{}/{}", path.join("/"), name.trim().trim_end_matches('*'));
@@ -126,6 +139,10 @@ impl RealmSettings {
 
     pub(crate) fn default_cache(&self) -> Option<&str> {
         self.first("libdefaults/default_ccache_name")
+    }
+
+    pub(crate) fn default_keytab(&self) -> Option<&str> {
+        self.first("libdefaults/default_keytab_name")
     }
 
     /// How far two clocks may differ.
@@ -209,7 +226,7 @@ mod tests {
     #[test]
     fn a_file_as_people_write_it_is_read() {
         let text = "\u{feff}# by hand\r\nincludedir /etc/more\r\n[libdefaults]\r\n default_realm = A.COM\r\n clockskew = 2m\r\n default_realm = LATER\r\n\
-            [realms]\nA.COM = {\n kdc = one\n ; kdc = old\n auth_to_local_names = {\n kdc = inner\n }\n kdc=two:750 # second\n}\nB =\n{\n kdc = [::1]:89, ::2\n}\n\
+            [Realms]\nA.COM = {\n kdc = one\n ; kdc = old\n auth_to_local_names = {\n kdc = inner\n }\n kdc=two:750 # second\n}\nB =\n{\n kdc = [::1]:89, ::2\n}\n\
             [domain_realm]\n .b.com = B\n only.b.com = A.COM\n";
         let mut included = Vec::new();
         let mut settings = RealmSettings::default();
@@ -231,5 +248,8 @@ mod tests {
         let realms =
             ["x.y.b.com", "only.b.com", "b.com", "ab.com"].map(|host| settings.realm_of_host(host));
         assert_eq!(realms, [Some("B"), Some("A.COM"), None, None]);
+        settings.override_by_jvm("-Djava.security.krb5.realm=B -Djava.security.krb5.kdc=x:y");
+        assert_eq!(settings.default_realm(), Some("B"));
+        assert_eq!(settings.kdcs("B").unwrap(), [("x".to_owned(), 88), ("y".to_owned(), 88)]);
     }
 }

@@ -43,7 +43,8 @@ impl ServiceSettings {
         rules: RulesSetting,
     ) -> Result<ServiceSettings, String> {
         let realms = RealmSettings::of_process(disk)?;
-        let keytab = keytab_of(module).ok_or("it needs useKeyTab=true and keyTab=\"PATH\"")?;
+        let keytab =
+            keytab_of(module, &realms).ok_or("it needs useKeyTab=true and keyTab=\"PATH\"")?;
         let principal =
             module.option("principal").ok_or("it needs principal=\"kafka/HOST@REALM\"")?;
         let principal = Principal::parse(principal, realms.default_realm())?;
@@ -93,13 +94,15 @@ impl ServicePrincipal {
     /// Reads the keytab again, and waits for the disk. Returns whether the keys have changed.
     ///
     /// # Errors
-    /// If the keytab has no usable key for the principal. The old keys stay.
+    /// If the keytab has no usable key for the principal; no ticket is accepted then. If it cannot be read, the old keys stay.
     pub fn reload(&self, disk: &impl Disk) -> Result<bool, String> {
-        let read = PrincipalKeys::read(disk, &self.settings.keytab, &self.settings.principal)?;
+        let found = PrincipalKeys::find(disk, &self.settings.keytab, &self.settings.principal)?;
+        let fault = found.as_ref().err().cloned();
+        let read = found.unwrap_or_default();
         let mut keys = self.keys.lock();
         let has_changed = **keys != read;
         *keys = Arc::new(read);
-        Ok(has_changed)
+        fault.map_or(Ok(has_changed), Err)
     }
 
     /// Takes the first token of a login.

@@ -171,8 +171,18 @@ fn a_bad_ticket_is_refused_with_its_fix() {
         (TestTicket { flags: 1 << 24, ..good.clone() }, 0, true, "kinit -v"),
         (good.clone(), 6, false, "is 360 s ahead of this node's"),
         (good.clone(), -6, false, "is 360 s behind this node's"),
-        (TestTicket { service: "http/host@A", ..good.clone() }, 0, false, "is for http/host@A"),
-        (TestTicket { service: "kafka/host@B", ..good.clone() }, 0, false, "is for kafka/host@B"),
+        (
+            TestTicket { service: "http/host@A", key: key(of, 4), ..good.clone() },
+            0,
+            false,
+            "is for http/host@A",
+        ),
+        (
+            TestTicket { service: "kafka/host@B", key: key(of, 4), ..good.clone() },
+            0,
+            false,
+            "is for kafka/host@B",
+        ),
         (TestTicket { client: "ann@B", ..good.clone() }, 0, false, "no rule maps ann@B"),
         (TestTicket { key: key(of, 4), ..good.clone() }, 0, false, "ktadd -norandkey"),
         (TestTicket { key: key(of, 4), version: 3, ..good.clone() }, 0, true, "key version 3"),
@@ -194,6 +204,38 @@ fn a_bad_ticket_is_refused_with_its_fix() {
     }
     let stolen = Credential { client: principal("root@A"), ..good.issue() };
     assert!(TestNode::new(of).accept(&begin(&stolen, NOW_MS, 1).1).is_err());
+}
+
+#[test]
+fn a_ticket_for_another_name_of_the_account_logs_in() {
+    let of = EncryptionType::Aes256Sha1;
+    let credential = TestTicket { service: "kafka/balancer@A", ..TestTicket::new(of) }.issue();
+    assert_eq!(TestNode::new(of).log_in(begin(&credential, NOW_MS, 1), |_, _| ()).unwrap(), "ann");
+}
+
+#[test]
+fn the_last_sequence_number_counts_only_if_the_client_asks_for_it() {
+    let of = EncryptionType::Aes256Sha1;
+    let credential = TestTicket::new(of).issue();
+    for (flags, logs_in) in [(16 | 32, true), (4 | 32, false), (8 | 32, false)] {
+        let checksum = [&16_u32.to_le_bytes()[..], &[0; 16], &u32::to_le_bytes(flags)].concat();
+        let parts = messages::AuthenticatorParts {
+            usage: KeyUsage::Authenticator,
+            checksum: (tokens::GSS_CHECKSUM, checksum),
+            now_ms: NOW_MS,
+            microseconds: 7,
+            sequence: Some(777),
+            options: 0,
+        };
+        let first = tokens::request(&credential.request(parts, &mut |bytes| bytes.fill(1)));
+        let Ok(AcceptorStep::Continue(acceptor, _)) = TestNode::new(of).accept(&first) else {
+            panic!("the ticket is valid")
+        };
+        let choice = &tokens::NO_SECURITY_LAYER;
+        let last =
+            tokens::wrap(&credential.session_key, tokens::Sender::Initiator, false, 0, choice);
+        assert_eq!(acceptor.step(&last).is_ok(), logs_in, "flags {flags}");
+    }
 }
 
 /// Bytes that no key protects, such as the version of the protocol, may change. None may change the user.
@@ -270,8 +312,9 @@ fn a_keytab_gives_the_aes_keys_of_one_principal() {
         vec![(3, key(EncryptionType::Aes256Sha1, 2)), (0, key(EncryptionType::Aes128Sha1, 1))];
     assert!(keys_of(SERVICE) == Ok(PrincipalKeys(expected)));
     assert!(keys_of("kafka/old@A").err().unwrap().starts_with("has no AES key"));
+    assert!(keys_of("kafka/HOST@A") == keys_of(SERVICE));
     assert!(
-        keys_of("kafka/HOST@A")
+        keys_of("kafka/other@A")
             .err()
             .unwrap()
             .contains("it has keys for kafka/host@A, kafka/old@A")

@@ -17,6 +17,13 @@ pub(crate) const GSS_CHECKSUM: i64 = 0x8003;
 /// The choice of no security layer, and the size 0 for its buffers (RFC 4752, section 3.3).
 pub(crate) const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
 
+/// Whether the checksum of an authenticator has the flag for the detection of replays, or that for order (RFC 4121, section 4.1.1).
+pub(crate) fn asks_for_sequence(checksum: &[u8]) -> bool {
+    const FLAGS_AT: usize = 20;
+    const REPLAY_OR_SEQUENCE: u8 = 4 | 8;
+    checksum.get(FLAGS_AT).is_none_or(|flags| flags & REPLAY_OR_SEQUENCE != 0)
+}
+
 pub(crate) fn request(request: &ApReq) -> Vec<u8> {
     framed(REQUEST_ID, &encode(request))
 }

@@ -31,7 +31,7 @@ impl KerberosListeners {
         Some(service.accept(env, &self.replays, token).await)
     }
 
-    /// Follows the listener's settings and its keytab. Waits for the disk. If they cannot be used, the listener keeps what it had.
+    /// Follows the listener's settings and its keytab. Waits for the disk. If the settings cannot be used, the listener keeps those that it had.
     ///
     /// `has_nodes` says that nodes log in at this listener by Kerberos. A controller stores settings without asking the node, so
     /// settings that [`usable_settings`] refuses may arrive here. Those of the node's file then apply, as after a restart.
@@ -42,9 +42,11 @@ impl KerberosListeners {
         listener: &str,
         has_nodes: bool,
     ) -> Result<(), String> {
+        // The present keytab is read first, so that it is in force even if new settings are refused.
+        let present = self.service(listener).map(|service| (service.reload(disk), service));
         let (settings, checked) = usable_settings(disk, layers, listener, has_nodes)?;
-        let has_changed = match self.service(listener) {
-            Some(service) if *service.settings() == settings => service.reload(disk)?,
+        let has_changed = match present {
+            Some((reloaded, service)) if *service.settings() == settings => reloaded?,
             _ => {
                 let service = Arc::new(ServicePrincipal::open(disk, settings)?);
                 self.services.lock().insert(listener.to_owned(), service).is_some()
