@@ -13,6 +13,7 @@ mod aside;
 mod cleaning;
 mod cold;
 mod damaged;
+mod emptied;
 mod flush;
 mod flush_policy;
 mod page_cache;

@@ -136,6 +136,10 @@ pub(crate) fn apply<E: Env>(
     }
     remove_later_files(disk, &plan.survey.files, plan.epoch_start.end_lsn)?;
     begin_wal_epoch(volume, &plan.epoch_start)?;
+    // The last process may have ended between a removal of records and their erasure from these files.
+    if !plan.survey.files.is_empty() {
+        volume.last_removal_lsn.store(volume.wal.next_lsn(), std::sync::atomic::Ordering::Release);
+    }
     volume.wal.adopt(plan.survey.files.into_iter().map(|file| file.path).collect())?;
     Ok(traces)
 }

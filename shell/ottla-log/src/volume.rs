@@ -29,7 +29,7 @@ use crate::repair::damage::DamageMarks;
 use crate::repair::loss::Losses;
 use crate::repair::manifest::ManifestFile;
 use crate::repair::owner::FolderOwner;
-use crate::repair::removal_log::RemovalLog;
+use crate::repair::removal_log::{RemovalLog, RemovalReason};
 use crate::write::sync_requests::SyncRequests;
 use crate::write::wal::Wal;
 
@@ -83,6 +83,8 @@ pub(crate) struct Volume<E: Env> {
     /// True until recovery has finished its repairs.
     pub(crate) is_recovering: AtomicBool,
     pub(crate) removal_log: RemovalLog,
+    /// Entries below this position may have records that have been removed.
+    pub(crate) last_removal_lsn: AtomicU64,
     pub(crate) aside_logs: AsideLogs,
     pub(crate) manifest: ManifestFile,
     pub(crate) losses: Losses,
@@ -121,6 +123,7 @@ impl<E: Env> Volume<E> {
             cleaner: CleanerNotes::default(),
             is_recovering: AtomicBool::new(true),
             removal_log: RemovalLog::default(),
+            last_removal_lsn: AtomicU64::new(0),
             aside_logs: AsideLogs::default(),
             losses: Losses::default(),
             damage: DamageMarks::restore(&manifest.current()),
@@ -132,6 +135,20 @@ impl<E: Env> Volume<E> {
 
     pub(crate) fn path(&self) -> &Path {
         &self.options.path
+    }
+
+    /// Logs and counts a removal of records, and has the flusher erase their copies from the write-ahead log.
+    pub(crate) fn note_removal(
+        &self,
+        log: &dyn std::fmt::Display,
+        offsets: std::ops::Range<i64>,
+        why: RemovalReason,
+    ) {
+        // Snapshots trim the metadata log even while nobody uses the cluster.
+        if why != RemovalReason::Snapshot && why != RemovalReason::Empty {
+            self.last_removal_lsn.fetch_max(self.wal.next_lsn(), Ordering::AcqRel);
+        }
+        self.removal_log.note(log, offsets, why, self.env.wall_ms());
     }
 
     /// Makes the flusher write a checkpoint soon. The flusher rate-limits these, because each covers all partitions.

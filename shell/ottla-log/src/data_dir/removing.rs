@@ -78,6 +78,11 @@ impl<E: Env> DataDir<E> {
         self.inner.volume.aside_logs.logs()
     }
 
+    /// Lets the flusher remove the set-aside logs of a topic. The caller must have read the committed record that deletes it.
+    pub fn note_deleted_topic(&self, topic_id: Uuid) {
+        self.inner.volume.aside_logs.note_deleted_topic(topic_id);
+    }
+
     /// The offset ranges whose segment files are missing, unless the operator has accepted their loss. Reads no file.
     pub fn losses(&self) -> Vec<Loss> {
         self.inner.volume.losses.matching(Loss::is_awaited)

@@ -187,10 +187,14 @@ impl<E: Env> PartitionLog<E> {
         if !is_due && (state.deleted || !self.is_last_damaged(&state)) {
             return Ok(());
         }
-        let base_offset = state.offsets.flushed_end;
-        let now_ms = self.volume.env.wall_ms();
         drop(state);
-        self.roll(base_offset, now_ms, written)?;
+        self.roll_at_end(written)
+    }
+
+    /// Rolls the active segment, although no batch needs the next one yet.
+    pub(super) fn roll_at_end(&self, written: &mut Lazy<Unsynced>) -> Result<(), FlushError> {
+        let base_offset = self.state.lock().offsets.flushed_end;
+        self.roll(base_offset, self.volume.env.wall_ms(), written)?;
         // Create the file now, because no write may follow. Its name preserves the log end offset if the folder is later read
         // without a checkpoint.
         let path = self.log_path(base_offset);
@@ -326,7 +330,7 @@ impl<E: Env> PartitionLog<E> {
         self.volume.cleaner.expired.lock().insert(self.number);
     }
 
-    fn request_checkpoint(&self, state: &mut LogState) {
+    pub(super) fn request_checkpoint(&self, state: &mut LogState) {
         self.mark_dirty(state);
         self.volume.request_checkpoint();
     }

@@ -113,7 +113,7 @@ impl<E: Env> PartitionLog<E> {
     }
 
     pub(crate) fn note_removed(&self, offsets: Range<i64>, why: RemovalReason) {
-        self.volume.removal_log.note(&self.id, offsets, why, self.volume.env.wall_ms());
+        self.volume.note_removal(&self.id, offsets, why);
     }
 
     fn stage_end(self: &Arc<Self>, state: &mut LogState) -> Result<u64, StageError> {

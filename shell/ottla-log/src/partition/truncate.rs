@@ -359,6 +359,10 @@ impl<E: Env> PartitionLog<E> {
         let RetentionPlan { delete, roll_active, new_local_log_start } =
             plan(&facts, &bounds, now_ms, &state.config);
         if delete.is_empty() {
+            // The last process may have ended before it rolled the log.
+            if self.emptied_end(&state).is_some() {
+                self.request_checkpoint(&mut state);
+            }
             return Ok(0);
         }
         // The reason for deleting the last of these segments is reported for all of them. Segments that are already below the local
@@ -463,6 +467,9 @@ impl<E: Env> PartitionLog<E> {
         self.expire_segments(state, &removed, lsn);
         if state.has_expired() {
             self.note_expired();
+        }
+        if matches!(why, RemovalReason::DeleteRecords | RemovalReason::LeaderLogStart) {
+            self.request_roll_if_emptied(state);
         }
         Ok(DeletedRecords { log_start_offset: offset, lsn })
     }

@@ -37,13 +37,19 @@ struct AsideEntry {
     needed_lsn: u64,
     /// Set for a copy of records that their log is about to truncate: the leader epoch of the last copied record.
     epoch: Option<i32>,
+    is_topic_deleted: bool,
 }
 
 impl AsideLogs {
     /// Adds the set-aside logs that recovery has found on the disk.
     pub(crate) fn fill(&self, found: impl Iterator<Item = AsideLog>) {
         let mut logs = self.logs.lock();
-        logs.extend(found.map(|log| AsideEntry { log, needed_lsn: 0, epoch: None }));
+        logs.extend(found.map(|log| AsideEntry {
+            log,
+            needed_lsn: 0,
+            epoch: None,
+            is_topic_deleted: false,
+        }));
         logs.indirect_sort_by_key(|one| one.log.since_ms);
     }
 
@@ -53,7 +59,7 @@ impl AsideLogs {
             topic_id = %log.topic_id, from = log.offsets.start, to = log.offsets.end,
             "{log}; `ottla storage aside` lists, restores and drops such logs"
         );
-        self.logs.lock().push(AsideEntry { log, needed_lsn, epoch });
+        self.logs.lock().push(AsideEntry { log, needed_lsn, epoch, is_topic_deleted: false });
     }
 
     /// All set-aside logs, oldest first.
@@ -82,6 +88,22 @@ impl AsideLogs {
         let logs = self.logs.lock();
         let mut own = logs.iter().filter(|one| one.log.reason != AsideReason::Unexplained);
         own.find(|one| one.needed_lsn <= stable_lsn).map(|one| one.log.clone())
+    }
+
+    /// Notes that a committed record has deleted this topic. That is no proof for a log whose topic was unknown when it was set aside,
+    /// nor for a folder of an operator: both may have been put back to rescue the deleted records.
+    pub(crate) fn note_deleted_topic(&self, topic_id: Uuid) {
+        for one in self.logs.lock().iter_mut().filter(|one| one.log.topic_id == topic_id) {
+            one.is_topic_deleted =
+                !matches!(one.log.reason, AsideReason::NotInMetadata | AsideReason::Unexplained);
+        }
+    }
+
+    /// The logs of deleted topics that recovery no longer needs.
+    pub(crate) fn of_deleted_topics(&self, stable_lsn: u64) -> Vec<AsideLog> {
+        let logs = self.logs.lock();
+        let due = logs.iter().filter(|one| one.is_topic_deleted && one.needed_lsn <= stable_lsn);
+        due.map(|one| one.log.clone()).collect()
     }
 
     /// Whether the folder may be deleted, because recovery no longer needs it to know that its log has ended.

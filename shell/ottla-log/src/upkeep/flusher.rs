@@ -11,6 +11,7 @@
 
 mod checkpoint_timer;
 mod disk_waits;
+mod erasure;
 mod halt;
 mod pass;
 mod retention;
@@ -26,6 +27,7 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::Uuid;
 
 use self::checkpoint_timer::{CheckpointTimer, cleaner_pause};
+use self::erasure::ErasureSchedule;
 use self::halt::{flush_with, may_continue, or_halt};
 use self::pass::FlushPass;
 pub(crate) use self::retention::{expire_producers, run_retention};
@@ -92,6 +94,7 @@ pub(crate) struct Flusher<E: Env> {
     /// Earliest time of a checkpoint that only the log cleaner needs.
     cleaner_turn: MonoTime,
     checkpoint_timer: CheckpointTimer,
+    erasure: ErasureSchedule,
     /// Numbers of the logs with `retention.bytes` that have grown. Retention checks them right after the flush, because at a high
     /// rate they would be many times too large by its next regular run.
     grown: Vec<u64>,
@@ -123,6 +126,7 @@ impl<E: Env> Flusher<E> {
         let space = Space::new(volume.env.disk(), &volume.options);
         Flusher {
             checkpoint_timer: CheckpointTimer::new(now, &volume.options),
+            erasure: ErasureSchedule::new(now),
             grown: Vec::new(),
             trimmed: None,
             has_expired_files: false,
@@ -155,6 +159,7 @@ impl<E: Env> Flusher<E> {
             free_space(&self.volume);
             // Update the pacer, so that it learns the normal duration of a write even while no background work runs.
             drop(self.volume.pacer());
+            self.erase();
             self.prepare_spare().await;
             if self.needs_buffers() {
                 // Free buffers that are already flushed first. That may postpone the next flush, which then makes larger writes.
@@ -401,7 +406,8 @@ impl<E: Env> Flusher<E> {
         for _ in 0..CLOSE_TRIES {
             match self.save_all().await {
                 Err(Halt::Later(wait)) => self.volume.env.sleep(wait).await,
-                Ok(()) | Err(Halt::Offline) => return,
+                Ok(()) => return self.erase_at_once(),
+                Err(Halt::Offline) => return,
             }
         }
         tracing::warn!(

@@ -75,11 +75,14 @@ pub(crate) fn remove_deleted_folders<E: Env>(
     done
 }
 
-/// Removes the oldest set-aside log if its retention time is over, or if the disk is short of space. In the second case, the next
-/// log is not removed until the space of this one is free.
+/// Removes the set-aside logs of deleted topics. Also removes the oldest set-aside log if its retention time is over, or if the disk
+/// is short of space. In the last case, the next log is not removed until the space of this one is free.
 pub(crate) fn expire_aside<E: Env>(volume: &Arc<Volume<E>>, is_short: bool) {
     let env = &volume.env;
     let aside_logs = &volume.aside_logs;
+    for log in aside_logs.of_deleted_topics(volume.wal.stable()) {
+        remove_aside(volume, &log, RemovalReason::TopicDeleted);
+    }
     let Some(log) = aside_logs.oldest(volume.wal.stable()) else { return };
     let now_ms = env.wall_ms();
     let kept_ms = volume.options.aside_retention_ms;
@@ -107,7 +110,7 @@ pub(crate) fn remove_aside<E: Env>(volume: &Arc<Volume<E>>, log: &AsideLog, why:
         }
     };
     volume.aside_logs.forget(&log.path);
-    volume.removal_log.note(&log.path.display(), log.offsets.clone(), why, volume.env.wall_ms());
+    volume.note_removal(&log.path.display(), log.offsets.clone(), why);
     remove_later(volume, doomed.into_iter().collect());
 }
 

@@ -68,9 +68,9 @@ pub(crate) use assembly::end_offset;
 pub(crate) use checksum::Checksum;
 pub(crate) use entry::{EntryHead, EntryKind, WalEntry, entries};
 pub(crate) use epoch::{damaged_epoch, has_epoch, read_epoch, repair_epoch, write_epoch};
-pub(crate) use files::SPARE;
 #[cfg(feature = "fuzzing")]
 pub(crate) use files::file_name;
+pub(crate) use files::{ErasureStep, SPARE};
 #[cfg(feature = "fuzzing")]
 pub(crate) use group::GroupHeader;
 pub(crate) use group::{PAGE_BYTES, WalEpochId};
@@ -293,6 +293,20 @@ impl<E: Env> Wal<E> {
         self.writer.retry.notify_one();
         self.admission.space_freed.notify_waiters();
         recycled
+    }
+
+    /// See [`WalFiles::begin_erasure`].
+    pub(crate) fn begin_erasure(&self, lsn: u64) {
+        self.with_files(|files| files.begin_erasure(lsn));
+    }
+
+    /// See [`WalFiles::erase`].
+    pub(crate) fn erase(&self, waits_for_spare: bool) -> Result<ErasureStep, DiskError> {
+        let step = self.with_files(|files| {
+            files.erase(self.durable(), self.checkpointed_lsn(), waits_for_spare)
+        });
+        self.admission.space_freed.notify_waiters();
+        step
     }
 
     /// Records that all entries below `lsn` are in segments.

@@ -9,6 +9,7 @@ mod cleaner;
 mod crash;
 mod damage;
 mod damaged_truncations;
+mod erasure;
 mod migration;
 mod lookups;
 mod lost_writes;

@@ -179,6 +179,12 @@ impl<E: Env> ReplicaDriver<E> {
         }
         let me = image.brokers.get(self.node.node_id);
         let is_registered = me.is_some_and(|me| me.incarnation_id == self.node.incarnation_id);
+        if is_registered {
+            // This comes first, because the logs that are set aside below are meant to outlast their topic's deletion.
+            for topic_id in self.proofs.lock().deleted_topics() {
+                self.data_dirs.iter().for_each(|dir| dir.note_deleted_topic(topic_id));
+            }
+        }
         let assigned = match self.has_roles.fetch_or(is_registered, Ordering::SeqCst) {
             true => self.carry_out(image, effects).await?,
             false if is_registered => self.take_roles(image).await?,

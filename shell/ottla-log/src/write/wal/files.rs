@@ -7,6 +7,8 @@
 //! A file is named after the position of its first WAL group (one write of the log). The caller writes one group at a time. After a
 //! transient error it must write the same group again, which then goes to the same place.
 
+mod erasure;
+
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use std::sync::Arc;
 use ottla_env::{Disk, File, OpenOptions};
 use ottla_plant::{Plant, planted};
 
+pub(crate) use self::erasure::ErasureStep;
 use super::newest::NewestWriter;
 use crate::error::{DiskError, SYNC};
 use crate::options::FlushMode;
@@ -30,6 +33,8 @@ const UNWRITTEN_PARTS: u64 = 32;
 pub(crate) const SPARE: &str = "spare";
 /// Alignment that `O_DIRECT` writes need.
 pub(super) const ALIGNMENT: u64 = 4096;
+
+const NO_ENTRIES: u64 = u64::MAX;
 
 /// Name of the file whose first WAL group begins at `start_lsn`.
 pub(crate) fn file_name(start_lsn: u64) -> String {
@@ -60,6 +65,10 @@ struct CurrentFile<F> {
     position: u64,
     bytes: u64,
     zeroes: Zeroes,
+    /// The position of its first WAL group.
+    start_lsn: u64,
+    /// The file has no bytes of entries below this position. It is below `start_lsn` if it has bytes of an earlier use.
+    oldest_lsn: u64,
 }
 
 /// Whether the unused part of a file has been written before. If not, each write also waits for the file system's journal.
@@ -78,14 +87,17 @@ struct FullFile {
     end_lsn: u64,
     path: PathBuf,
     bytes: u64,
-    /// The file was left early for a spare, so much of it lacks zeroes.
+    /// The file must not be recycled. It was left early for a spare, so that much of it lacks zeroes, or it has erased records.
     is_replaced: bool,
+    oldest_lsn: u64,
 }
 
 /// A file that can be used again.
 struct FreeFile {
     path: PathBuf,
     bytes: u64,
+    /// [`NO_ENTRIES`] for a new file, and 0 for one of an earlier WAL epoch.
+    oldest_lsn: u64,
 }
 
 /// The files of one WAL epoch.
@@ -110,6 +122,10 @@ pub(crate) struct WalFiles<D: Disk> {
     written_bytes: u64,
     /// The last write has failed.
     has_failed_write: bool,
+    /// The bytes of entries below this position are to leave the files; see `erasure.rs`.
+    erased_lsn: u64,
+    /// The current file has such bytes, and waits for a spare.
+    awaits_spare: bool,
 }
 
 impl<D: Disk> WalFiles<D> {
@@ -135,6 +151,8 @@ impl<D: Disk> WalFiles<D> {
             newest: None,
             written_bytes: 0,
             has_failed_write: false,
+            erased_lsn: 0,
+            awaits_spare: false,
         }
     }
 
@@ -162,7 +180,7 @@ impl<D: Disk> WalFiles<D> {
                 && self.free.len() < self.free_max
                 && !self.is_largely_unwritten(&path, metadata.len)?
             {
-                self.free.push(FreeFile { path, bytes: metadata.len });
+                self.free.push(FreeFile { path, bytes: metadata.len, oldest_lsn: 0 });
             } else {
                 self.disk.remove_file(&path).map_err(DiskError::at("remove", &path))?;
             }
@@ -227,11 +245,14 @@ impl<D: Disk> WalFiles<D> {
         Ok(())
     }
 
-    /// Whether the next file should be prepared now: the current one lacks zeroes, or it is half full and there is no recycled file.
+    /// Whether the next file should be prepared now: the current one lacks zeroes, or it is half full or must be left, and there is no
+    /// recycled file.
     pub(crate) fn wants_spare(&self) -> bool {
         self.current.as_ref().is_some_and(|current| match current.zeroes {
             Zeroes::Missing => !self.free.iter().any(|free| free.path.ends_with(SPARE)),
-            _ => self.free.is_empty() && current.position > current.bytes / 2,
+            _ => {
+                self.free.is_empty() && (self.awaits_spare || current.position > current.bytes / 2)
+            }
         })
     }
 
@@ -245,7 +266,7 @@ impl<D: Disk> WalFiles<D> {
         if let Some(current) = self.current.as_mut().filter(|file| file.zeroes == Zeroes::Missing) {
             current.zeroes = Zeroes::Replaced;
         }
-        self.free.push(FreeFile { path, bytes });
+        self.free.push(FreeFile { path, bytes, oldest_lsn: NO_ENTRIES });
         self.grow(bytes);
     }
 
@@ -281,12 +302,16 @@ impl<D: Disk> WalFiles<D> {
         // keeps no short file at all: the second half of one is used up before the zeroes of a whole spare file can be written.
         let is_busy = self.total_bytes() >= BUSY_FILES * self.file_bytes;
         let bytes_min = if is_busy { self.next_bytes } else { self.next_bytes / GROWTH };
-        while let Some(FullFile { path, bytes, is_replaced, .. }) =
+        while let Some(FullFile { path, bytes, is_replaced, oldest_lsn, .. }) =
             self.full.front().filter(|full| full.end_lsn <= lsn)
         {
             let is_usual = (bytes_min..=self.file_bytes).contains(bytes);
             if is_usual && !is_replaced && self.free.len() < self.free_max {
-                self.free.push(FreeFile { path: path.clone(), bytes: *bytes });
+                self.free.push(FreeFile {
+                    path: path.clone(),
+                    bytes: *bytes,
+                    oldest_lsn: *oldest_lsn,
+                });
             } else {
                 self.disk.remove_file(path).map_err(DiskError::at("remove", path))?;
             }
@@ -301,20 +326,24 @@ impl<D: Disk> WalFiles<D> {
         if fits && !self.leaves_for_spare(padded) {
             return Ok(());
         }
-        if let Some(full) = self.current.take() {
-            self.full.push_back(FullFile {
-                end_lsn: start_lsn,
-                path: full.path,
-                bytes: full.bytes,
-                is_replaced: fits,
-            });
+        if !fits && let Some(current) = &mut self.current {
+            current.erase_rest(self.erased_lsn)?;
         }
+        self.leave_current(start_lsn, fits);
         let path = self.folder.join(file_name(start_lsn));
-        let (bytes, zeroes) = self.obtain(&path, padded)?;
+        let (FreeFile { bytes, oldest_lsn, .. }, zeroes) = self.obtain(&path, padded)?;
         match self.begin(&path) {
             Ok(file) => {
                 let file = Arc::new(file);
-                self.current = Some(CurrentFile { file, path, position: 0, bytes, zeroes });
+                self.current = Some(CurrentFile {
+                    file,
+                    path,
+                    position: 0,
+                    bytes,
+                    zeroes,
+                    start_lsn,
+                    oldest_lsn: oldest_lsn.min(start_lsn),
+                });
                 if let Some(newest) = &mut self.newest {
                     newest.note(&self.disk, &self.folder, start_lsn, bytes);
                 }
@@ -322,10 +351,17 @@ impl<D: Disk> WalFiles<D> {
             }
             Err(error) => {
                 // The next attempt uses this file.
-                self.free.push(FreeFile { path, bytes });
+                self.free.push(FreeFile { path, bytes, oldest_lsn });
                 Err(error)
             }
         }
+    }
+
+    /// Ends the current file, whose entries are all below `end_lsn`.
+    fn leave_current(&mut self, end_lsn: u64, is_replaced: bool) {
+        self.awaits_spare = false;
+        let Some(CurrentFile { path, bytes, oldest_lsn, .. }) = self.current.take() else { return };
+        self.full.push_back(FullFile { end_lsn, path, bytes, is_replaced, oldest_lsn });
     }
 
     /// Whether a write of `padded` bytes goes to the spare file that has replaced the current one. Large writes stay in a file that is
@@ -344,20 +380,23 @@ impl<D: Disk> WalFiles<D> {
         })
     }
 
-    /// Makes sure that the file `path` exists and has room for a write of `padded` bytes. Returns its size.
-    fn obtain(&mut self, path: &Path, padded: u64) -> Result<(u64, Zeroes), DiskError> {
+    /// Makes sure that the file `path` exists and has room for a write of `padded` bytes.
+    fn obtain(&mut self, path: &Path, padded: u64) -> Result<(FreeFile, Zeroes), DiskError> {
         // An earlier attempt or WAL epoch may have created a file of this name. Take it off the free list even if it is too short,
         // because recycling that name later would destroy the file that replaces it.
         if let Some(at) = self.free.iter().position(|free| free.path == path) {
             let made = self.free.remove(at);
             if made.bytes >= padded {
-                return Ok((made.bytes, Zeroes::Present));
+                return Ok((made, Zeroes::Present));
             }
         }
         if let Some(at) = self.free.iter().rposition(|free| free.bytes >= padded) {
             let old = &self.free[at].path;
             self.disk.rename(old, path).map_err(DiskError::at("rename", old))?;
-            return Ok((self.free.remove(at).bytes, Zeroes::Present));
+            return Ok((
+                FreeFile { path: path.to_path_buf(), ..self.free.remove(at) },
+                Zeroes::Present,
+            ));
         }
         let short = (self.file_bytes / FIRST_PARTS).max(padded).next_multiple_of(ALIGNMENT);
         let whole = self.next_bytes.max(short);
@@ -370,7 +409,8 @@ impl<D: Disk> WalFiles<D> {
         }?;
         self.grow(bytes);
         let lacks_zeroes = self.flush == FlushMode::Wal && !writes_zeroes;
-        Ok((bytes, if lacks_zeroes { Zeroes::Missing } else { Zeroes::Present }))
+        let file = FreeFile { path: path.to_path_buf(), bytes, oldest_lsn: NO_ENTRIES };
+        Ok((file, if lacks_zeroes { Zeroes::Missing } else { Zeroes::Present }))
     }
 
     /// Opens a file for writing.

@@ -166,6 +166,10 @@ impl RemovalProofs {
         })
     }
 
+    pub(super) fn deleted_topics(&self) -> impl Iterator<Item = Uuid> {
+        self.topics.iter().copied()
+    }
+
     /// Call this when a log is deleted or set aside.
     pub(super) fn forget_log(&mut self, key: PartitionKey) {
         self.elsewhere.remove(&key);

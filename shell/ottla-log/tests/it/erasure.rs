@@ -1,0 +1,146 @@
+//! Goal: ten minutes after records were removed, no file of the data directory has their bytes.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_env::sim::{Sim, SimEnv};
+use ottla_env::{Disk, Env, FileKind};
+use ottla_log::{
+    AppendOptions, AsideReason, DataDir, DataDirOptions, FlushMode, LogConfig, PartitionLog,
+    RemovalReason,
+};
+
+use crate::world::{batch, id, small};
+
+const MARKER: &[u8] = b"Ann lives at number 7";
+const TEN_MINUTES: Duration = Duration::from_secs(600);
+
+fn files(env: &SimEnv, folder: &Path) -> Vec<PathBuf> {
+    let entries = env.disk().read_dir(folder).unwrap().into_iter();
+    entries
+        .flat_map(|entry| match entry.kind {
+            FileKind::Dir => files(env, &folder.join(entry.name)),
+            _ => vec![folder.join(entry.name)],
+        })
+        .collect()
+}
+
+fn holders(env: &SimEnv) -> Vec<PathBuf> {
+    let mut all = files(env, Path::new("/data"));
+    all.retain(|path| {
+        let bytes = env.disk().read_file(path, 1 << 30).unwrap();
+        bytes.windows(MARKER.len()).any(|some| some == MARKER)
+    });
+    all
+}
+
+fn open(env: &SimEnv, flush: FlushMode) -> DataDir<SimEnv> {
+    DataDir::open(env.clone(), DataDirOptions { flush, ..small(Path::new("/data")) }).unwrap().0
+}
+
+async fn append(dir: &DataDir<SimEnv>, log: &Arc<PartitionLog<SimEnv>>, value: &[u8]) {
+    let now_ms = dir.env().wall_ms();
+    let appended = loop {
+        match log.append(batch(&[value], now_ms), &AppendOptions::client(0, now_ms)) {
+            Ok(appended) => break appended,
+            Err(_) => dir.wait_for_space().await,
+        }
+    };
+    dir.commit().await;
+    dir.wait_durable(appended.lsn).await.unwrap();
+}
+
+/// Fills several files of the write-ahead log with the marker.
+async fn fill(dir: &DataDir<SimEnv>) -> Arc<PartitionLog<SimEnv>> {
+    let log = dir.create_partition(&id("people", 1, 0), LogConfig::default()).unwrap();
+    for _ in 0..60 {
+        append(dir, &log, &MARKER.repeat(100)).await;
+    }
+    assert!(!holders(dir.env()).is_empty());
+    log
+}
+
+fn delete(dir: &DataDir<SimEnv>) {
+    dir.delete_partition(id("people", 1, 0).topic_id, 0, RemovalReason::TopicDeleted).unwrap();
+}
+
+#[test]
+fn a_deleted_topic_leaves_the_files_at_any_load() {
+    for flush in [FlushMode::Wal, FlushMode::None] {
+        for pause_ms in [600_000, 20_000, 500] {
+            let sim = Sim::new(7);
+            let env = sim.node("n");
+            sim.block_on(async move {
+                let dir = open(&env, flush);
+                let other = dir.create_partition(&id("other", 1, 0), LogConfig::default()).unwrap();
+                fill(&dir).await;
+                delete(&dir);
+                let count = 600_000 / pause_ms;
+                for number in 0..count {
+                    append(&dir, &other, &vec![1; 100 + number as usize * 997 % 9_000]).await;
+                    env.sleep(Duration::from_millis(pause_ms)).await;
+                }
+                assert_eq!(holders(&env), [""; 0].map(PathBuf::from), "{flush:?}, {pause_ms} ms");
+                assert_eq!(other.offsets().log_end, count as i64);
+            });
+        }
+    }
+}
+
+#[test]
+fn an_emptied_log_loses_its_segment_although_records_follow_and_then_rests() {
+    for is_flushed in [false, true] {
+        let sim = Sim::new(7);
+        let env = sim.node("n");
+        sim.block_on(async move {
+            let dir = open(&env, FlushMode::Wal);
+            let log = fill(&dir).await;
+            env.sleep(Duration::from_secs(if is_flushed { 30 } else { 0 })).await;
+            log.delete_records_before(60).unwrap();
+            append(&dir, &log, b"later").await;
+            env.sleep(TEN_MINUTES).await;
+            assert_eq!(holders(&env), [""; 0].map(PathBuf::from));
+            let at_rest = files(&env, Path::new("/data"));
+            env.sleep(TEN_MINUTES).await;
+            assert_eq!(files(&env, Path::new("/data")), at_rest);
+            dir.close().await.unwrap();
+            let offsets =
+                open(&env, FlushMode::Wal).partition(log.id().topic_id, 0).unwrap().offsets();
+            assert_eq!((offsets.local_log_start_offset.get(), offsets.log_end), (60, 61));
+        });
+    }
+}
+
+#[test]
+fn a_clean_shutdown_completes_the_erasure() {
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async move {
+        let dir = open(&env, FlushMode::Wal);
+        fill(&dir).await;
+        delete(&dir);
+        env.sleep(Duration::from_secs(10)).await;
+        dir.close().await.unwrap();
+        assert_eq!(holders(&env), [""; 0].map(PathBuf::from));
+    });
+}
+
+#[test]
+fn a_set_aside_log_goes_with_its_topic_unless_it_may_be_a_rescue() {
+    for (reason, stays) in [(AsideReason::NotAssigned, false), (AsideReason::NotInMetadata, true)] {
+        let sim = Sim::new(7);
+        let env = sim.node("n");
+        sim.block_on(async move {
+            let dir = open(&env, FlushMode::Wal);
+            let topic_id = fill(&dir).await.id().topic_id;
+            dir.set_aside(topic_id, 0, reason).unwrap();
+            dir.note_deleted_topic(id("people", 2, 0).topic_id);
+            env.sleep(TEN_MINUTES).await;
+            assert_eq!(dir.aside().len(), 1);
+            dir.note_deleted_topic(topic_id);
+            env.sleep(TEN_MINUTES).await;
+            assert_eq!((!dir.aside().is_empty(), !holders(&env).is_empty()), (stays, stays));
+        });
+    }
+}
