@@ -293,6 +293,9 @@ pub fn check_broker(
         if let Some(fault) = review::name_in_secret(name, text) {
             return Err(AlterRefusal::InvalidRequest(fault));
         }
+        if let Some(fault) = review::foreign_guard(name, text) {
+            return Err(AlterRefusal::InvalidRequest(format!("{name}: {fault}")));
+        }
         if needs_lookup(name, text) && text.len() <= VALUE_BYTES_MAX {
             continue;
         }

@@ -47,6 +47,9 @@ pub fn mistakes(layers: &Layers) -> Vec<SettingMistake> {
 pub fn warnings(layers: &Layers) -> Vec<String> {
     let mut lines = Vec::new();
     for Setting { key, value, origin } in layers.fixed_settings() {
+        if foreign_guard(key, value).is_some() {
+            continue;
+        }
         let line = missing_protection(key, value);
         let line = if is_of_dotted_listener(layers, key) {
             line
@@ -108,6 +111,10 @@ pub fn keys_without_listener(written: &Layers, complete: &Layers) -> Vec<String>
 
 /// The warning for a setting that protects something in Kafka and has no effect in Ottla.
 pub fn missing_protection(key: &str, value: &str) -> Option<String> {
+    protection_instead(key, value).map(|instead| format!("{key} has no effect in Ottla: {instead}"))
+}
+
+fn protection_instead(key: &str, value: &str) -> Option<&'static str> {
     let def = keys::find_broker(key);
     let value = value.trim();
     let name = def.map_or(key, |def| def.name);
@@ -116,7 +123,22 @@ pub fn missing_protection(key: &str, value: &str) -> Option<String> {
     // Ottla has the behaviour of Kafka's own classes built in.
     let is_built_in = value.starts_with("org.apache.kafka.common.security.");
     let is_usual = value.is_empty() || def.is_some_and(|def| def.default == Some(value));
-    (!is_built_in && !is_usual).then(|| format!("{key} has no effect in Ottla: {instead}"))
+    (!is_built_in && !is_usual).then_some(instead)
+}
+
+/// The error for a Java class that decides who gets in, or what a client may do. A node that ignored it would allow more than its
+/// operator means.
+pub fn foreign_guard(key: &str, value: &str) -> Option<String> {
+    const GUARDS: [&str; 5] = [
+        "alter.config.policy.class.name",
+        "create.topic.policy.class.name",
+        "principal.builder.class",
+        "sasl.oauthbearer.jwt.validator.class",
+        "sasl.server.callback.handler.class",
+    ];
+    keys::find_broker(key).filter(|def| GUARDS.contains(&def.name))?;
+    let instead = protection_instead(key, value)?;
+    Some(format!("Ottla cannot load this Java class; remove the key if you accept that {instead}"))
 }
 
 /// The warning for a setting of a running cluster that Ottla stores and does not use.

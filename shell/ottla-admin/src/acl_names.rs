@@ -1,9 +1,7 @@
-//! Parses the principals, operations and hosts of ACLs as people write them in flags and files.
-
-use std::net::IpAddr;
+//! Parses the principals and operations of ACLs as people write them in flags and files.
 
 use ottla_protocol::Str;
-use ottla_protocol::acl::{AclOperation, GROUP_PREFIX, WILDCARD};
+use ottla_protocol::acl::{AclOperation, GROUP_PREFIX};
 
 /// Parses a user name as a principal. The type is always `User`, as for every authenticated client, so a colon counts as part of
 /// the name.
@@ -27,12 +25,4 @@ pub fn operation(text: &str) -> Result<AclOperation, String> {
         let names: Vec<&str> = all().map(AclOperation::name).collect();
         format!("the operations are {}", names.join(", ").replace('_', "-").to_lowercase())
     })
-}
-
-pub fn host(text: &str) -> Result<Str, &'static str> {
-    let address = text.split_once('/').map_or(text, |(address, _)| address);
-    let is_valid = text == WILDCARD || address.parse::<IpAddr>().is_ok();
-    is_valid
-        .then(|| Str::copy_from(text))
-        .ok_or("use an IP address or a network; names of hosts never match")
 }

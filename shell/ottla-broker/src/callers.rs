@@ -28,6 +28,7 @@ mod logins;
 mod sign_on;
 
 pub use crate::security::issuer::claim_rules;
+pub use crate::security::renewal::{RenewalStatus, RenewedPart};
 pub use logins::{CallerLogin, CallerRefusal, Credentials, login_listener};
 
 /// The client id of all HTTP callers, in quotas and in the audit log.
@@ -148,6 +149,11 @@ impl<E: Env> CallerGateway<E> {
     /// The logins with a password that this node uses at other nodes.
     pub fn own_logins(&self) -> Vec<ottla_client::Login> {
         self.node().config.keyring().own_passwords()
+    }
+
+    /// The place to report on the certificate of HTTPS.
+    pub fn renewal(&self) -> &RenewalStatus {
+        &self.node().config.keyring().renewal
     }
 
     pub fn cluster_id(&self) -> &str {

@@ -128,7 +128,7 @@ impl<E: Env> Monitor<E> {
             queues::write(&self.node, &mut page);
             partitions::write(self, &mut page);
         }
-        page.finish();
+        page.finish("node");
     }
 
     /// Asks all brokers, and writes the offsets and lags of the whole cluster. Only a broker can reach the others.
@@ -136,12 +136,12 @@ impl<E: Env> Monitor<E> {
         let survey = survey::take(self).await;
         let mut page = MetricsPage::new(options, sink);
         cluster::write(&survey, &mut page);
-        page.finish();
+        page.finish("cluster");
     }
 
     /// Writes the metrics that clients have pushed to this node (KIP-714).
-    pub fn clients_page(&self, sink: PageSink<'_>) {
-        let mut page = MetricsPage::new(PageOptions::default(), sink);
+    pub fn clients_page(&self, options: PageOptions, sink: PageSink<'_>) {
+        let mut page = MetricsPage::new(options, sink);
         let reports = self.node.telemetry.reports(self.node.env.now());
         let series =
             reports.iter().flat_map(|report| report.series.iter().map(move |one| (one, report)));
@@ -156,6 +156,6 @@ impl<E: Env> Monitor<E> {
             let labels = labels.map(|(label, text)| (label.as_str(), text as &dyn PageText));
             page.line(["kafka_client_", name], labels, value);
         }
-        page.finish();
+        page.finish("clients");
     }
 }

@@ -10,9 +10,13 @@ pub(crate) mod issuer;
 
 mod token_keys;
 
+pub(crate) mod renewal;
+
 pub(crate) mod keyring;
 
 pub(crate) mod node_users;
+
+pub(crate) mod open_logins;
 
 pub(crate) mod sasl;
 

@@ -21,6 +21,7 @@ mod producers;
 #[doc(hidden)]
 pub mod queue_setup;
 mod quotas;
+mod rule_checks;
 mod rebalances;
 mod records;
 mod replicas;
@@ -52,6 +53,7 @@ pub use quotas::{ClientQuota, QuotaHolder};
 pub use replicas::{Election, Fates, Reassignment};
 pub use reset::{OffsetGoal, OffsetMove};
 pub use round::FailedBrokers;
+pub use rule_checks::check_quota_holder;
 pub use share_groups::{
     LEASE_IDLE_AFTER, SHARE_BACKOFF_KEY, SHARE_BACKOFF_USUAL, ShareGroupDescription,
     ShareGroupMemberDescription, ShareGroupOffset,

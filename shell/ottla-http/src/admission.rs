@@ -35,6 +35,7 @@ pub(crate) struct AdmissionRules {
     has_users: bool,
     allows_anonymous: bool,
     metrics_need_login: bool,
+    takes_plaintext_logins: bool,
 }
 
 impl AdmissionRules {
@@ -49,6 +50,7 @@ impl AdmissionRules {
             has_users: login_listener(config).is_some(),
             allows_anonymous: config.ottla.http_anonymous,
             metrics_need_login: config.ottla.http_metrics_login,
+            takes_plaintext_logins: config.ottla.http_plaintext_login,
         }
     }
 
@@ -92,15 +94,12 @@ impl AdmissionRules {
 
     /// Sets the caller of `call`.
     pub(crate) async fn admit(&self, right: RouteRight, call: &mut HttpCall) -> HttpResult<()> {
-        if right == RouteRight::Open || right == RouteRight::Metrics && !self.metrics_need_login {
-            // Only metrics requests from a browser get the `Host` check. Prometheus may use any name for this node, and so may
-            // health probes, some of which look like a browser.
-            let headers = &call.head.headers;
-            return if right == RouteRight::Metrics && sites::is_from_browser(headers) {
-                self.sites.check_host(headers)
-            } else {
-                Ok(())
-            };
+        match right {
+            RouteRight::Open => return Ok(()),
+            RouteRight::Metrics if !self.metrics_need_login => {
+                return self.admit_scrape(call).await;
+            }
+            _ => {}
         }
         let node = call.node()?.clone();
         let is_unguarded = || is_unguarded(&node.gateway.config());
@@ -111,18 +110,61 @@ impl AdmissionRules {
                 HttpCaller::member(user, &groups.names, call.peer.address.ip()),
                 *end_ms,
             )),
-            None => log_in(&node, &call.peer, self.authorization(&call.head)).await?,
+            None => self.log_in(&node, &call.head, &call.peer).await?,
         };
         match &call.login {
             Some(login) => call.caller = login.caller.clone(),
             None if is_open => self.sites.check_host(&call.head.headers)?,
-            None => return Err(self.needs_login(right, is_unguarded())),
+            None => {
+                self.check_transport(&call.peer)?;
+                return Err(self.needs_login(right, is_unguarded()));
+            }
         }
         if right != RouteRight::Metrics && !node.scrapes.monitor.is_broker() {
             return Err(HttpError::new(404, "this node is only a controller; ask a broker"));
         }
         check_right(right, call)?;
         if right == RouteRight::Metrics { Ok(()) } else { call.peer.place.promote(&node) }
+    }
+
+    /// A login is optional here. Without one, a node with an authorizer withholds the series that name topics and groups.
+    async fn admit_scrape(&self, call: &mut HttpCall) -> HttpResult<()> {
+        // Only a browser gets the `Host` check, because Prometheus may use any name for this node.
+        if sites::is_from_browser(&call.head.headers) {
+            self.sites.check_host(&call.head.headers)?;
+        }
+        let Some(node) = call.started.clone() else { return Ok(()) };
+        let config = node.gateway.config();
+        if !config.has_authorizer() || !config.is_broker() {
+            return Ok(());
+        }
+        call.login = self.log_in(&node, &call.head, &call.peer).await?;
+        if let Some(login) = &call.login {
+            call.caller = login.caller.clone();
+        }
+        Ok(())
+    }
+
+    async fn log_in(
+        &self,
+        node: &StartedNode,
+        head: &Parts,
+        peer: &HttpPeer,
+    ) -> HttpResult<Option<CallerLogin>> {
+        let header = self.authorization(head);
+        if header.is_some() {
+            self.check_transport(peer)?;
+        }
+        log_in(node, peer, header).await
+    }
+
+    /// The status is not 401, because a browser would then ask for a password, and send it.
+    fn check_transport(&self, peer: &HttpPeer) -> HttpResult<()> {
+        if peer.has_tls || self.takes_plaintext_logins {
+            return Ok(());
+        }
+        let text = "this port has no TLS, so it takes no login (ottla.http.plaintext.login.enable); use the node's HTTPS port";
+        Err(HttpError::new(403, text))
     }
 
     fn needs_login(&self, right: RouteRight, is_unguarded: bool) -> HttpError {

@@ -8,6 +8,7 @@ use hyper::header::{ACCEPT_LANGUAGE, CONTENT_ENCODING, HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
 use ottla_broker::{Dialects, PageOptions};
 use ottla_env::Env;
+use ottla_protocol::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 
 use crate::answer::{self, HttpResponse, TEXT};
 use crate::base_url::PrefixedPath;
@@ -168,7 +169,7 @@ async fn page(call: HttpCall, kind: PageKind) -> HttpResult<HttpResponse> {
     let scrapes = &call.node()?.scrapes;
     let gzip = call.accepts_gzip();
     let query = call.head.uri.query().unwrap_or_default();
-    let options = options(query)?;
+    let options = PageOptions { withholds_names: !may_see_names(&call)?, ..options(query)? };
     let is_wanted_once = query.split('&').any(|one| one.eq_ignore_ascii_case(ONCE));
     if kind == PageKind::Cluster && is_wanted_once && !scrapes.monitor.speaks_for_cluster() {
         return Ok(answer::whole(PAGE, ""));
@@ -195,6 +196,16 @@ async fn page(call: HttpCall, kind: PageKind) -> HttpResult<HttpResponse> {
         response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
     Ok(response)
+}
+
+/// DESCRIBE on the cluster is enough, because it also lets a client list all groups, and all logs.
+fn may_see_names(call: &HttpCall) -> HttpResult<bool> {
+    let gateway = &call.node()?.gateway;
+    let config = gateway.config();
+    let is_admitted = call.login.is_some() || config.ottla.http_anonymous;
+    let cluster = (AclResourceType::Cluster, CLUSTER_NAME);
+    Ok(!config.has_authorizer()
+        || is_admitted && gateway.may(&call.caller, AclOperation::Describe, cluster))
 }
 
 struct PageInProgress(Arc<HttpPeer>);

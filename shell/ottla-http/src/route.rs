@@ -48,8 +48,8 @@ type ResponseFuture = Pin<Box<dyn Future<Output = HttpResult<HttpResponse>> + Se
 pub enum RouteRight {
     /// No permission is needed, because the response reveals nothing about the cluster.
     Open,
-    /// No permission is needed, unless `ottla.http.metrics.login.enable` is set. Then the user must be allowed to describe the
-    /// cluster.
+    /// With an authorizer, the series that name topics or groups need the right to describe the cluster. With
+    /// `ottla.http.metrics.login.enable`, all series do.
     Metrics,
     /// The resources are not named in the path, so the brokers or the handler check the permissions. The text describes them for
     /// the OpenAPI document.

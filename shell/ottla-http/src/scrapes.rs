@@ -83,12 +83,13 @@ async fn work(
         match kind {
             _ if pieces.is_closed() => {}
             PageKind::Node => {
-                let lines = mirror.as_ref().map(|page| page(!options.without_partitions));
+                let with_partitions = !options.without_partitions && !options.withholds_names;
+                let lines = mirror.as_ref().map(|page| page(with_partitions));
                 ottla_on_os::node_page(&monitor, options, sink).await;
                 sink(lines.unwrap_or_default().into_bytes());
             }
             PageKind::Cluster => ottla_on_os::cluster_page(&monitor, options, sink).await,
-            PageKind::Clients => monitor.clients_page(sink),
+            PageKind::Clients => monitor.clients_page(options, sink),
         }
         send(packer.and_then(|packer| packer.finish().ok()).unwrap_or_default());
         drop(pieces.blocking_send(Vec::new()));

@@ -140,7 +140,6 @@ impl HttpServer {
                 accept(Arc::clone(&dispatcher), (address, listener), keys, Arc::clone(&pending));
             tasks.push(env.control_plane().spawn_lasting("http", accepting));
         }
-        warn_of_open_metrics(config);
         Ok(Some(Self { dispatcher, tasks, console_url, closed_console_note }))
     }
 
@@ -174,15 +173,6 @@ impl HttpServer {
 impl Drop for HttpServer {
     fn drop(&mut self) {
         self.tasks.iter().for_each(Task::abort);
-    }
-}
-
-fn warn_of_open_metrics(config: &BrokerConfig) {
-    if config.has_authorizer() && !config.ottla.http_metrics_login {
-        tracing::warn!(
-            "/metrics tells everybody who reaches {KEY} the names of all topics and groups, whatever the ACLs \
-             say; set ottla.http.metrics.login.enable=true to ask for a login"
-        );
     }
 }
 
@@ -289,6 +279,7 @@ async fn run_maintenance(
             Some(node) => {
                 table.sweeps.iter().for_each(|sweep| sweep(env.now()));
                 node.sweep();
+                keys.iter().for_each(|keys| keys.report(node.gateway.renewal()));
                 Some(node.gateway.config())
             }
             None if own_memory.is_some() => None,

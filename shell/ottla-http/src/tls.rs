@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_broker::callers::{RenewalStatus, RenewedPart};
 use ottla_broker::https_settings;
 use ottla_config::Layers;
 use ottla_env::Env;
@@ -25,6 +26,14 @@ impl HttpsKeys {
 
     pub(crate) fn get(&self) -> Arc<ServerTls> {
         Arc::clone(&self.current.lock().1)
+    }
+
+    /// Tells the node the outcome of the last refresh, for its health and its metrics.
+    pub(crate) fn report(&self, status: &RenewalStatus) {
+        const LISTENER: &str = "HTTPS";
+        let failed = self.fault.lock().iter().map(|_| LISTENER.to_owned()).collect();
+        status.note_failed(RenewedPart::Https, failed);
+        status.note_certificate(LISTENER, self.get().expires_at_ms());
     }
 
     /// Reloads the keystore if it has changed. Blocks on disk I/O.

@@ -167,15 +167,15 @@ fn check(loaded: &Loaded) -> Exit {
             eprint_line(&format!("cannot start threads: {error}"));
             Exit::Failed
         }
-        Ok(Ok(())) if !loaded.mistakes.is_empty() => {
+        Ok(Ok(())) if unknown + loaded.mistakes.len() > 0 => {
             eprint_line(&format!(
-                "a node would start, but not as meant (mistakes: {})",
+                "a node would start, but not as meant (unknown keys: {unknown}, other mistakes: {})",
                 loaded.mistakes.len()
             ));
             Exit::Failed
         }
         Ok(Ok(())) => {
-            print(&format!("a node would start (unknown keys: {unknown})\n"));
+            print("a node would start\n");
             Exit::Done
         }
         Ok(Err(errors)) => {

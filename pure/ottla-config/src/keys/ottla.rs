@@ -105,7 +105,7 @@ keys! {
         /// Topic to which this node writes its audit log. The node creates it if needed.
         audit_topic: Option<String> = null, Check::NonEmpty, "ottla.audit.topic", ReadOnly, Medium;
         /// Most failed logins and TLS handshakes of one address per second, averaged over the quota window. Beyond
-        /// that, the node closes new connections of the address.
+        /// that, new logins of the address wait until it is within the limit again. Those that would wait over 5 s are refused.
         login_failures_per_ip: i32 = "100", at_least(1), "ottla.login.failures.per.ip", ClusterWide, Low;
         /// Addresses from which clients on a container's host connect. A listener that advertises no host tells them
         /// `localhost`. The container image sets this to its gateway.
@@ -127,7 +127,10 @@ keys! {
         /// Whether HTTP callers without a login get schemas and records, as User:ANONYMOUS. Otherwise they get them only
         /// on a loopback address of a node that has neither logins nor ACLs.
         http_anonymous: bool = "false", Check::Any, "ottla.http.anonymous.enable", ReadOnly, Medium, for Brokers;
-        /// Whether the pages of metrics need a login, and the right to describe the cluster.
+        /// Whether an address of HTTP without TLS takes passwords and tokens. If not, it serves only health checks and open metrics.
+        http_plaintext_login: bool = "true", Check::Any, "ottla.http.plaintext.login.enable", ReadOnly, Medium;
+        /// Whether all metrics need a login, and the right to describe the cluster. With an authorizer, those that name topics or
+        /// groups always do.
         http_metrics_login: bool = "false", Check::Any, "ottla.http.metrics.login.enable", ReadOnly, Low;
         /// Listener whose users and tokens HTTP accepts. By default the first one with SASL, and that of the brokers
         /// only if there is no other.

@@ -13,8 +13,7 @@ pub(crate) const GROWING_SEGMENTS: &str = "the file of a segment grows with its 
 pub(crate) const INLINE: &str = "assignments need no thread of their own";
 pub(crate) const MEMORY: &str = "ottla.memory.budget limits the memory of the whole node";
 pub(crate) const METADATA_LOG: &str = "the metadata log is stored like any other log";
-pub(crate) const NO_DELETE_DELAY: &str =
-    "deleted records leave the disk within seconds, and only a backup can bring them back";
+pub(crate) const NO_DELETE_DELAY: &str = "deleted segments leave the disk within a minute, their copies in the write-ahead log within ten, and only a backup can bring them back";
 pub(crate) const NO_JVM: &str = "Ottla has no JVM and loads no Java classes";
 pub(crate) const NO_PURGATORY: &str = "Ottla has no purgatory to purge";
 pub(crate) const NO_RENEWAL: &str =

@@ -1,5 +1,5 @@
 //! AlterUserScramCredentials (KIP-554). All changes of one user are made, or none. An error of one user does not affect
-//! the others.
+//! the others. A user who loses her last credential loses her delegation tokens in the same batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use ottla_protocol::{ErrorCode, Str};
 use ottla_sasl::scram::{ScramKeys, ScramMechanism};
 
 use super::refusal::Refusal;
-use super::{ControllerDecision, ControllerReply};
+use super::{ControllerDecision, ControllerReply, tokens};
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 
@@ -55,9 +55,13 @@ pub(super) fn alter(
         }
     }
     let mut records = Vec::new();
+    let mut deleted = BTreeSet::new();
     let results = users.into_iter().map(|(user, changes)| {
         let refusal = match changes {
             Ok(changes) => {
+                if deletes_user(image, user, &changes) {
+                    deleted.insert(format!("User:{user}"));
+                }
                 records.extend(changes);
                 Refusal::bare(ErrorCode::None)
             }
@@ -71,8 +75,18 @@ pub(super) fn alter(
         }
     });
     let results = results.collect();
+    if !deleted.is_empty() {
+        records.extend(tokens::removals_of(image, &deleted));
+    }
     let response = AlterUserScramCredentialsResponse { results, ..Default::default() };
     ControllerDecision { records, reply: ControllerReply::AlterUserScramCredentials(response) }
+}
+
+/// Whether the changes leave the user without a credential. Each removal names another credential, and one that exists.
+fn deletes_user(image: &MetadataImage, user: &Str, changes: &[MetadataRecord]) -> bool {
+    let is_stored = |mechanism: &&ScramMechanism| image.scram.get(user, mechanism.code()).is_some();
+    changes.iter().all(|change| matches!(change, MetadataRecord::RemoveUserScramCredential(_)))
+        && changes.len() == ScramMechanism::ALL.iter().filter(is_stored).count()
 }
 
 fn delete(image: &MetadataImage, name: &Str, mechanism: i8) -> Result<MetadataRecord, Refusal> {

@@ -1,6 +1,8 @@
 //! Creates, renews and expires delegation tokens (KIP-48, KIP-373). Tokens expire by wall-clock time, so each command carries the
 //! current time.
 
+use std::collections::BTreeSet;
+
 use ottla_config::SecurityConfig;
 use ottla_protocol::messages::RemoveDelegationTokenRecord;
 use ottla_protocol::{ErrorCode, Str};
@@ -57,6 +59,19 @@ pub(super) fn sweep(image: &MetadataImage, wall_ms: i64) -> ControllerDecision {
     let mut expired = image.delegation_tokens.iter().filter(|(_, token)| token.end_ms() <= wall_ms);
     let records = expired.by_ref().take(RECORDS_MAX).map(|(id, _)| removal(id)).collect();
     ControllerDecision { records, reply: ControllerReply::Remaining(expired.count()) }
+}
+
+/// Removes the tokens that these principals own, and those that they have requested for others, because they know the HMACs.
+///
+/// The result may exceed [`RECORDS_MAX`], or a user could prevent her deletion. [`TOKENS_MAX`] removals still fit into a batch.
+pub(super) fn removals_of(
+    image: &MetadataImage,
+    principals: &BTreeSet<String>,
+) -> Vec<MetadataRecord> {
+    let ended = image.delegation_tokens.iter().filter(|(_, token)| {
+        principals.contains(&*token.owner) || principals.contains(&*token.requester)
+    });
+    ended.map(|(id, _)| removal(id)).collect()
 }
 
 fn changed(

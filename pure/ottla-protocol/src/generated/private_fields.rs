@@ -1186,7 +1186,8 @@ impl FieldContent for GroupEvent {
     }
 }
 
-/// One problem of a node, for `ottla cluster health`.
+/// One problem of a node, for `ottla cluster health`. In DescribeCluster only a controller answers. A broker that is asked for
+/// `ControllerBuild` passes the findings of the controllers on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeFinding {
     /// The kind of problem. Findings with the same text are listed together.

@@ -1,4 +1,4 @@
-//! Asks the controller-only nodes for their version and commit, for `ottla cluster status`.
+//! Asks the controller-only nodes for their version, their commit and their problems, for `ottla cluster status` and `health`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +7,8 @@ use ottla_client::ClientOptions;
 use ottla_config::HostPort;
 use ottla_config::secured::PeerListener;
 use ottla_env::Env;
-use ottla_protocol::RawTaggedField;
 use ottla_protocol::messages::DescribeClusterRequest;
-use ottla_protocol::private_fields::{BuildName, ControllerBuild};
+use ottla_protocol::private_fields::{BuildName, ControllerBuild, NodeFinding};
 use tokio::sync::mpsc;
 
 use crate::node::Node;
@@ -20,8 +19,10 @@ const ASK_MAX: Duration = Duration::from_millis(700);
 /// Endpoint type for controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
-/// Builds the tagged field of DescribeLogDirs with the controllers' versions. It leaves out the controllers that do not respond.
-pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> RawTaggedField {
+/// The controllers' versions, and their findings with the node's id before each place. It leaves out those that do not respond.
+pub(super) async fn ask_all<E: Env>(
+    node: &Arc<Node<E>>,
+) -> (Vec<ControllerBuild>, Vec<NodeFinding>) {
     let image = node.metadata.image();
     let listener = PeerListener::of_controllers(&node.config.get().layers).name;
     let (tell, mut answers) = mpsc::channel(1);
@@ -34,28 +35,36 @@ pub(super) async fn field<E: Env>(node: &Arc<Node<E>>) -> RawTaggedField {
         let tell = tell.clone();
         let node_id = controller.id;
         drop(node.env.spawn("controller's build", async move {
-            if let Ok(Some(build)) = asker.env.timeout(ASK_MAX, ask(&asker, &address)).await {
+            if let Ok(Some((build, findings))) =
+                asker.env.timeout(ASK_MAX, ask(&asker, &address)).await
+            {
                 // Sending fails if the client has gone.
-                let _late = tell.send(ControllerBuild { node_id, build }).await;
+                let _late = tell.send((ControllerBuild { node_id, build }, findings)).await;
             }
         }));
     }
     drop(tell);
     let mut builds = Vec::new();
-    while let Some(build) = answers.recv().await {
+    let mut findings = Vec::new();
+    while let Some((build, found)) = answers.recv().await {
+        findings.extend(found.into_iter().map(|NodeFinding { problem, place }| NodeFinding {
+            problem,
+            place: format!("{}:{place}", build.node_id),
+        }));
         builds.push(build);
     }
-    ControllerBuild::field(&builds)
+    (builds, findings)
 }
 
-async fn ask<E: Env>(node: &Node<E>, address: &str) -> Option<BuildName> {
+async fn ask<E: Env>(node: &Node<E>, address: &str) -> Option<(BuildName, Vec<NodeFinding>)> {
     let options = ClientOptions::new(address);
     let opened = node.config.keyring().connect(&node.env, PeerRole::Controller, address, &options);
     let connection = opened.await.ok()?;
     let request = DescribeClusterRequest {
         endpoint_type: CONTROLLERS,
-        unknown_tagged_fields: vec![BuildName::question()],
+        unknown_tagged_fields: vec![NodeFinding::question(), BuildName::question()],
         ..DescribeClusterRequest::default()
     };
-    BuildName::among(&connection.call(&request, Duration::ZERO).await.ok()?.unknown_tagged_fields)
+    let fields = connection.call(&request, Duration::ZERO).await.ok()?.unknown_tagged_fields;
+    Some((BuildName::among(&fields)?, NodeFinding::among(&fields).unwrap_or_default()))
 }

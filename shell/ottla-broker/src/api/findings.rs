@@ -23,6 +23,7 @@ pub(super) fn findings<E: Env>(node: &Node<E>) -> Vec<NodeFinding> {
     let mut findings = node.mirror_findings.get().map_or_else(Vec::new, |mirror| mirror());
     findings.extend(of_backups(node, &image));
     findings.extend(of_tier(node));
+    findings.extend(node.config.keyring().renewal.findings(node.env.wall_ms()));
     findings.extend(of_producers(node).chain(of_min_insync_replicas(node, &image)));
     let mut add = |problem: &str, places: &mut dyn Iterator<Item = String>| {
         let finding = |place| NodeFinding { problem: problem.to_owned(), place };

@@ -23,8 +23,8 @@ use super::body;
 use super::context::RequestContext;
 use super::handlers::delegation_tokens;
 use super::local_configs;
-use super::security_changes;
 use super::table::{CallFuture, ControllerCall};
+use super::{security_changes, user_deletion};
 use crate::drivers::controller::ControllerRequest;
 use crate::node::Node;
 
@@ -62,6 +62,12 @@ pub(crate) fn serve<'a, E: Env>(
     match key {
         ApiKey::IncrementalAlterConfigs => {
             Box::pin(local_configs::serve(node, context, body, decide))
+        }
+        ApiKey::AlterUserScramCredentials => {
+            match user_deletion::refusal(node, context, body.clone()).transpose() {
+                Some(refusal) => Box::pin(std::future::ready(refusal)),
+                None => decide(body),
+            }
         }
         _ => decide(body),
     }

@@ -35,6 +35,7 @@ mod streams;
 mod share_call;
 
 mod security_changes;
+mod user_deletion;
 
 pub(crate) mod handlers;
 mod authorization;

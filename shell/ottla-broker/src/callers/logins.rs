@@ -49,7 +49,7 @@ pub enum Credentials<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallerRefusal {
     Wrong,
-    /// The address is beyond `ottla.login.failures.per.ip`.
+    /// The address is far beyond `ottla.login.failures.per.ip`.
     TooOften,
 }
 
@@ -189,9 +189,9 @@ impl<E: Env> CallerGateway<E> {
         }
     }
 
-    /// Whether an address is beyond `ottla.login.failures.per.ip`.
+    /// Whether an address is so far beyond `ottla.login.failures.per.ip` that its logins are refused, and not only delayed.
     pub fn has_failed_too_often(&self, host: IpAddr) -> bool {
-        pace::has_failed_too_often(self.node(), host)
+        pace::login_delay(self.node(), host).is_none()
     }
 
     async fn find(
@@ -200,8 +200,9 @@ impl<E: Env> CallerGateway<E> {
         credentials: Credentials<'_>,
     ) -> Result<CallerLogin, CallerRefusal> {
         // Check this before the remembered logins. Otherwise a blocked address could still tell a right guess from a wrong one.
-        if self.has_failed_too_often(host) {
-            return Err(CallerRefusal::TooOften);
+        let delay = pace::login_delay(self.node(), host).ok_or(CallerRefusal::TooOften)?;
+        if !delay.is_zero() {
+            self.node().env.sleep(delay).await;
         }
         let mut attempt = LoginAttempt { gateway: self, host, failure: None };
         let (hash, has_certificate) = match credentials {

@@ -21,6 +21,7 @@ use tokio::sync::{Mutex, watch};
 use super::NodeHandles;
 use crate::config::ConfigCell;
 use crate::meters::NodeMeters;
+use crate::security::open_logins::OpenLogins;
 
 mod error;
 mod log_reader;
@@ -42,6 +43,7 @@ pub(crate) struct MetadataDriver<E: Env> {
     has_quotas: AtomicBool,
     progress: watch::Sender<MetadataProgress>,
     loader: Mutex<Loader>,
+    pub(crate) logins: Arc<OpenLogins>,
 }
 
 /// Progress of this node, for callers that wait for an offset.
@@ -83,6 +85,7 @@ impl<E: Env> MetadataDriver<E> {
             has_quotas: AtomicBool::new(false),
             progress: watch::Sender::default(),
             loader: Mutex::default(),
+            logins: Arc::default(),
         })
     }
 
@@ -209,7 +212,7 @@ impl<E: Env> MetadataDriver<E> {
             let image = Arc::new(loader.machine.image().clone());
             self.replica.apply_broker_config(&image).await;
             loader.is_loaded = true;
-            self.publish(loader, image);
+            self.publish(loader, image, true);
         }
         Ok(())
     }
@@ -235,7 +238,7 @@ impl<E: Env> MetadataDriver<E> {
                 let image = Arc::new(loader.machine.image().clone());
                 self.replica.apply(&image, &carried_out).await?;
                 self.measure(&image, &carried_out, header.max_timestamp);
-                self.publish(loader, image);
+                self.publish(loader, image, carried_out.iter().any(OpenLogins::is_affected_by));
             }
             let length = batch.len();
             self.snapshot_if_due(loader, length, header.partition_leader_epoch);
@@ -243,7 +246,7 @@ impl<E: Env> MetadataDriver<E> {
         Ok(())
     }
 
-    fn publish(&self, loader: &Loader, image: Arc<MetadataImage>) {
+    fn publish(&self, loader: &Loader, image: Arc<MetadataImage>, may_end_logins: bool) {
         // The first image has only settings to apply, because this process registers after it.
         let is_first = !self.progress.borrow().is_loaded;
         assert!(
@@ -253,7 +256,11 @@ impl<E: Env> MetadataDriver<E> {
         let applied = loader.machine.next_offset();
         self.has_quotas.store(!image.quotas.is_empty(), Ordering::Relaxed);
         self.replica.note_quorum(image.is_quorum_shut_down(&self.raft.voters()));
-        self.image.send_replace(image);
+        self.image.send_replace(Arc::clone(&image));
+        // This comes before the progress, so the connections are closed on all live brokers when the deletion is acknowledged.
+        if may_end_logins {
+            self.logins.close_ended(&self.config.get(), self.config.keyring(), &image);
+        }
         self.progress.send_modify(|progress| {
             progress.applied = applied;
             progress.is_loaded = true;

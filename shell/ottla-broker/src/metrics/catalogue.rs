@@ -347,6 +347,10 @@ catalogue! {
         BUILD: Gauge[version, node_id, cluster_id, commit] = "ottla_build_info";
         /// 1 if /readyz succeeds.
         READY: Gauge[] = "ottla_ready";
+        /// Series that this page lacks, because they name topics or groups and the scrape has no login with DESCRIBE on the cluster.
+        WITHHELD: Gauge[page] = "ottla_metrics_withheld_series";
+        /// The time at which the certificate of a listener, or of HTTPS, expires.
+        CERTIFICATE_END: Gauge[listener] = "ottla_certificate_expiry_timestamp_seconds";
         /// Kafka's codes: 3 running, 2 fenced, 6 stopping.
         BROKER_STATE: Gauge[] = "kafka_server_kafkaserver_brokerstate";
         /// Bytes that the process has read from disks.

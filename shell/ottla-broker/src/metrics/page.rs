@@ -5,9 +5,11 @@ use ottla_env::BucketCounts;
 pub(super) use ottla_prometheus::PageText;
 use ottla_prometheus::{describe, series};
 
-use super::catalogue::{Metric, MetricKind};
+use super::catalogue::{Metric, MetricKind, WITHHELD};
 
 const PIECE_BYTES: usize = 64 << 10;
+/// The labels whose values ACLs hide from a client.
+const NAME_LABELS: [&str; 3] = ["topic", "group", "consumergroup"];
 const RESERVED_ENDS: [&str; 2] = ["_count", "_sum"];
 /// The quantiles, spelled as by the JMX exporter's usual rules, each with its value in thousandths.
 const QUANTILES: [(&str, u64); 6] =
@@ -19,6 +21,8 @@ pub struct PageOptions {
     pub dialects: Dialects,
     /// Leaves out all series with the label `partition`.
     pub without_partitions: bool,
+    /// Only counts the series that may name a topic or a group, because the caller must not see them.
+    pub withholds_names: bool,
 }
 
 /// Which names to use for metrics that have both a Strimzi name and a Confluent name.
@@ -43,11 +47,23 @@ pub(super) struct MetricsPage<'a> {
     labels: &'static [&'static str],
     /// The family is the `_count` of a metric with quantiles.
     is_count: bool,
+    /// The series of the current family are only counted.
+    is_withheld: bool,
+    withheld: u64,
 }
 
 impl<'a> MetricsPage<'a> {
     pub(super) fn new(options: PageOptions, sink: PageSink<'a>) -> Self {
-        Self { options, piece: Vec::new(), sink, name: "", labels: &[], is_count: false }
+        Self {
+            options,
+            piece: Vec::new(),
+            sink,
+            name: "",
+            labels: &[],
+            is_count: false,
+            is_withheld: false,
+            withheld: 0,
+        }
     }
 
     /// Calls `rows` to write the series of a metric, once for each of its names.
@@ -55,6 +71,8 @@ impl<'a> MetricsPage<'a> {
         if self.options.without_partitions && metric.labels.contains(&"partition") {
             return;
         }
+        self.is_withheld = self.options.withholds_names
+            && metric.labels.iter().any(|label| NAME_LABELS.contains(label));
         let names = match self.options.dialects {
             Dialects::Both => metric.names,
             Dialects::Strimzi => &metric.names[..1],
@@ -151,9 +169,12 @@ impl<'a> MetricsPage<'a> {
         self.line([self.name, suffix], labels.chain(more), value);
     }
 
-    /// The first line of a family that is not in the catalogue.
+    /// The first line of a family that is not in the catalogue. Its name and its labels may be anything.
     pub(super) fn help(&mut self, name: [&str; 2], text: &str) {
-        describe(&mut self.piece, name, text, None);
+        self.is_withheld = self.options.withholds_names;
+        if !self.is_withheld {
+            describe(&mut self.piece, name, text, None);
+        }
     }
 
     /// Writes any series. The caller must ensure that the names are valid. The values of labels may be any text.
@@ -163,6 +184,10 @@ impl<'a> MetricsPage<'a> {
         labels: impl Iterator<Item = (&'t str, &'t dyn PageText)>,
         value: &dyn PageText,
     ) {
+        if self.is_withheld {
+            self.withheld += 1;
+            return;
+        }
         let out = &mut self.piece;
         series(out, name, labels, value);
         if out.len() >= PIECE_BYTES {
@@ -170,9 +195,10 @@ impl<'a> MetricsPage<'a> {
         }
     }
 
-    pub(super) fn finish(self) {
-        if !self.piece.is_empty() {
-            (self.sink)(self.piece);
-        }
+    /// Ends the page with the count of the series that it lacks, so that an alert can tell that from a lack of topics and groups.
+    pub(super) fn finish(mut self, name: &str) {
+        let withheld = self.withheld;
+        self.family(WITHHELD, |page| page.row(&[&name], withheld));
+        (self.sink)(self.piece);
     }
 }

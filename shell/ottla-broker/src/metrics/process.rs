@@ -23,6 +23,11 @@ pub(super) fn write<E: Env>(monitor: &Monitor<E>, page: &mut MetricsPage<'_>) {
         page.row(&[&version.as_str(), &id.node_id, &&*id.cluster_id, &commit.as_str()], 1)
     });
     page.single(m::READY, is_ready);
+    page.family(m::CERTIFICATE_END, |page| {
+        for (listener, end_ms) in node.config.keyring().renewal.certificates() {
+            page.row(&[&listener], end_ms / 1000);
+        }
+    });
     if monitor.is_broker() {
         let unready = if node.env.is_node_stopping() { 6 } else { 2 };
         page.single(m::BROKER_STATE, if is_ready { 3 } else { unready });

@@ -33,6 +33,7 @@ use crate::drivers::queues::ShareConnection;
 use crate::memory_account::MemoryCharge;
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWait, PhaseWatch, lasting_wait, reached};
+use crate::security::open_logins::OpenLogin;
 use crate::security::sasl::SaslSession;
 
 mod before_login;
@@ -83,7 +84,7 @@ pub(crate) enum ConnectionEnd {
     SlotLost(SlotLoss),
     /// `connections.max.reauth.ms` has passed since the client's login.
     SessionOver,
-    /// The client asked about delegation tokens, and its user has been deleted or has got another password.
+    /// The client's credentials were changed or removed while it logged in, or before it asked about delegation tokens.
     LoginRevoked,
     /// The connection exceeds the limit of its address, and does not come from a node.
     AddressLimit,
@@ -159,13 +160,13 @@ impl<E: Env> ClientConnection<E> {
         context: RequestContext,
         socket: Socket<E::Stream>,
         limits: ConnectionLimits,
-        login: Option<SaslSession>,
+        login: Option<(SaslSession, Option<OpenLogin>)>,
         phase: PhaseWatch,
     ) -> ClientConnection<E> {
         let now = node.env.now();
-        let login = login.map(|session| {
+        let login = login.map(|(session, entry)| {
             let frame_bytes = node.config.get().sasl.server_max_receive_size;
-            Box::new(ConnectionLogin::new(session, frame_bytes, limits))
+            Box::new(ConnectionLogin::new(session, entry, frame_bytes, limits))
         });
         let limits = login.as_ref().map_or(limits, |login| login.limits());
         let alarm_at = now + limits.idle;

@@ -20,11 +20,12 @@ use super::connection::{ClientConnection, ConnectionEnd, ConnectionLimits, Unrea
 use super::gate::{ConnectionPermit, ConnectionRefusal, Gate};
 use super::hello::WrongHellos;
 use super::intake::FrameError;
+use super::pace::{self, AddressPace};
 use super::pending_logins::{PendingLogin, PendingLogins, SlotLoss};
 use super::pool::BufferPool;
+use super::report;
 use super::socket::Socket;
 use super::tls::{self, HandshakeEnd};
-use super::{pace, report};
 use crate::api::context::RequestContext;
 use crate::api::principal::Principal;
 use crate::node::Node;
@@ -213,30 +214,52 @@ fn admit<E: Env>(
     let slot = || {
         listening.pending_logins.enter(peer.ip(), listening.gate.capacity(&kind.name), env.now())
     };
-    if !kind.is_controller
-        && let Some((limit, held)) =
-            pace::of_address(node, peer.ip(), tls.is_some() || kind.wants_login)
-    {
-        if node.security.audit.may_warn(env.now()) {
-            tracing::info!(%peer, "connection closed: its address has exceeded {limit}");
+    let is_secured = tls.is_some() || kind.wants_login;
+    let pace = match kind.is_controller {
+        true => AddressPace::Admit,
+        false => pace::of_address(node, peer.ip(), is_secured),
+    };
+    match pace {
+        AddressPace::Admit => welcome(listening, newcomer, tls, slot),
+        AddressPace::Delay(delay) => {
+            let mut slot = slot();
+            let listening = Arc::clone(listening);
+            drop(env.spawn("held", async move {
+                let env = &listening.env;
+                if slot.during(env, env.sleep(delay)).await.is_ok() {
+                    welcome(&listening, newcomer, tls, || slot);
+                }
+            }));
         }
-        let mut slot = slot();
-        let env = env.clone();
-        return drop(listening.env.spawn("held", async move {
-            let _either = slot.during(&env, env.sleep(held)).await;
-            drop(newcomer);
-        }));
+        AddressPace::Close { limit, held } => {
+            if node.security.audit.may_warn(env.now()) {
+                tracing::info!(%peer, "connection closed: its address has exceeded {limit}");
+            }
+            let mut slot = slot();
+            let env = env.clone();
+            drop(listening.env.spawn("held", async move {
+                let _either = slot.during(&env, env.sleep(held)).await;
+                drop(newcomer);
+            }));
+        }
     }
+}
+
+/// Begins with the TLS handshake, or else with the client's requests.
+fn welcome<E: Env>(
+    listening: &Arc<ListenerContext<E>>,
+    client: AcceptedClient<E>,
+    tls: Option<Arc<ServerTls>>,
+    slot: impl FnOnce() -> PendingLogin,
+) {
     match tls {
         Some(tls) => {
-            drop(env.spawn_for_client(
-                "handshake",
-                encrypt(Arc::clone(listening), tls, newcomer, slot()),
-            ))
+            let encrypting = encrypt(Arc::clone(listening), tls, client, slot());
+            drop(listening.env.spawn_for_client("handshake", encrypting));
         }
         None => {
-            let is_pending = kind.wants_login || newcomer.permit.is_only_for_node;
-            start(listening, newcomer, None, is_pending.then(slot))
+            let is_pending = client.wants_login || client.permit.is_only_for_node;
+            start(listening, client, None, is_pending.then(slot))
         }
     }
 }
@@ -316,6 +339,10 @@ fn start<E: Env>(
     let disconnector = if context.is_controller { None } else { stream.disconnector() };
     let number =
         disconnector.map(|disconnector| listening.node.lifecycle.clients.add(disconnector));
+    let login = wants_login.then(|| {
+        let entry = stream.disconnector().map(|close| listening.node.metadata.logins.add(close));
+        (SaslSession::new(Arc::clone(&context.listener)), entry)
+    });
     let peer = context.peer;
     let local = context.local;
     let meter = listening.node.meters.new_connection(&context.listener);
@@ -329,7 +356,6 @@ fn start<E: Env>(
     );
     let node = Arc::clone(&listening.node);
     let limits = limits(&node);
-    let login = wants_login.then(|| SaslSession::new(Arc::clone(&context.listener)));
     let phase = listening.phase.clone();
     let connection = ClientConnection::new(node, context, socket, limits, login, phase);
     let listening_of_task = Arc::clone(listening);
@@ -387,7 +413,7 @@ fn log_end<E: Env>(node: &Node<E>, peer: SocketAddr, end: ConnectionEnd) {
         ),
         ConnectionEnd::LoginRevoked => tracing::info!(
             %peer,
-            "connection closed at a request about delegation tokens: its user has been deleted or has another password"
+            "connection closed during its login, or at a request about delegation tokens: its credentials have been changed or removed"
         ),
         ConnectionEnd::SessionOver => tracing::info!(
             %peer,

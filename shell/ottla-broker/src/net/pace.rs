@@ -9,6 +9,11 @@ use ottla_env::Env;
 use crate::node::Node;
 use crate::security::quotas::Allowance;
 
+/// Clients give a connection about ten seconds for its handshakes.
+const LOGIN_DELAY_MAX: Duration = Duration::from_secs(5);
+/// A refused connection is held for this long, so that its client does not come back at once.
+const REFUSAL_DELAY: Duration = Duration::from_secs(1);
+
 /// Counts a new connection of a listener, and returns the pause before the next may be accepted. A protected listener, which only
 /// other nodes use, has only its own limit.
 pub(super) fn of_listener<E: Env>(
@@ -29,28 +34,43 @@ pub(super) fn of_listener<E: Env>(
     pauses.max()
 }
 
-/// Counts a connection of an address. If that is beyond a limit, returns the limit's key and the time to hold the
-/// connection before it is closed.
-pub(super) fn of_address<E: Env>(
-    node: &Node<E>,
-    ip: IpAddr,
-    is_secured: bool,
-) -> Option<(&'static str, Duration)> {
-    if is_secured {
-        let failures = failures(node, ip);
-        if let Some(held) = pause(&failures, failures.wait_ms(node.env.now())) {
-            return Some(("ottla.login.failures.per.ip", held));
-        }
-    }
-    let image = node.metadata.has_quotas().then(|| node.metadata.image())?;
-    let allowance = node.security.quotas.of_address(&image.quotas, ip, node.env.now())?;
-    let held = pause(&allowance, allowance.try_spend(node.env.now(), 1.0).err()?)?;
-    Some(("connection_creation_rate", held))
+/// What the limits of an address demand for its new connection.
+pub(super) enum AddressPace {
+    Admit,
+    Delay(Duration),
+    /// The connection is held, and then closed. `limit` is the key of the setting.
+    Close {
+        limit: &'static str,
+        held: Duration,
+    },
 }
 
-/// Whether an address is beyond `ottla.login.failures.per.ip`.
-pub(crate) fn has_failed_too_often<E: Env>(node: &Node<E>, ip: IpAddr) -> bool {
-    failures(node, ip).wait_ms(node.env.now()) > 0
+/// Counts a connection of an address.
+pub(super) fn of_address<E: Env>(node: &Node<E>, ip: IpAddr, is_secured: bool) -> AddressPace {
+    let delay = if is_secured { login_delay(node, ip) } else { Some(Duration::ZERO) };
+    let Some(delay) = delay else {
+        return AddressPace::Close { limit: "ottla.login.failures.per.ip", held: REFUSAL_DELAY };
+    };
+    match beyond_creation_rate(node, ip) {
+        Some(held) => AddressPace::Close { limit: "connection_creation_rate", held },
+        None if delay.is_zero() => AddressPace::Admit,
+        None => AddressPace::Delay(delay),
+    }
+}
+
+fn beyond_creation_rate<E: Env>(node: &Node<E>, ip: IpAddr) -> Option<Duration> {
+    let image = node.metadata.has_quotas().then(|| node.metadata.image())?;
+    let allowance = node.security.quotas.of_address(&image.quotas, ip, node.env.now())?;
+    pause(&allowance, allowance.try_spend(node.env.now(), 1.0).err()?)
+}
+
+/// The time for which a login waits until its address is within `ottla.login.failures.per.ip` again. `None` if that is too long.
+///
+/// Waiting limits guesses as well as a refusal would. But clients that retry an old password slow down, and one at the same address
+/// with the right password still gets in.
+pub(crate) fn login_delay<E: Env>(node: &Node<E>, ip: IpAddr) -> Option<Duration> {
+    let delay = Duration::from_millis(failures(node, ip).wait_ms(node.env.now()));
+    (delay <= LOGIN_DELAY_MAX).then_some(delay)
 }
 
 pub(super) fn count_failed_login<E: Env>(node: &Node<E>, ip: IpAddr) {

@@ -19,6 +19,7 @@ use serde_json::Value;
 
 use super::issuer::TokenIssuer;
 use super::kerberos::{self, KerberosListeners};
+use super::renewal::{RenewalStatus, RenewedPart};
 use super::sources::{self, PeerSource};
 use super::token_keys::TokenKeys;
 use crate::security::users;
@@ -46,6 +47,7 @@ pub(crate) struct Keyring {
     /// Held during a refresh, so that older settings never replace newer ones.
     refreshing: tokio::sync::Mutex<()>,
     warned: Mutex<BTreeMap<String, MonoTime>>,
+    pub(crate) renewal: RenewalStatus,
 }
 
 /// The listener of another node that a connection goes to.
@@ -114,6 +116,7 @@ impl Keyring {
             kerberos: KerberosListeners::default(),
             refreshing: tokio::sync::Mutex::new(()),
             warned: Mutex::default(),
+            renewal: RenewalStatus::default(),
         };
         let mut faults = keyring.load(env, &config.layers);
         if faults.is_empty() && config.has_peers() {
@@ -158,22 +161,22 @@ impl Keyring {
         let layers = layers();
         let faults = env.run_blocking(move || keyring.load(&env_of_work, &layers)).await;
         for fault in faults.unwrap_or_default() {
-            self.warn(
-                env,
-                format!("changed security settings are refused, and the old ones stay: {fault}"),
-            );
+            self.warn(env, format!("changed security settings cannot be used: {fault}"));
         }
     }
 
     /// Fetches the keys of the token issuers that are due. May wait for the network.
     pub(crate) async fn refresh_issuers<E: Env>(&self, env: &E, layers: &Layers) {
+        let mut failed = Vec::new();
         for (name, issuer) in self.offered_issuers(layers) {
             if let Ok(issuer) = issuer
                 && let Some(fault) = issuer.refresh(env).await
             {
                 self.warn(env, format!("listener {name} {fault}"));
+                failed.push(name.clone());
             }
         }
+        self.renewal.note_failed(RenewedPart::Issuers, failed);
     }
 
     /// Gets the claims of this node's own tokens, if people log in and they are not known yet. May wait for the network.
@@ -391,6 +394,7 @@ impl Keyring {
             faults.extend(issuer.as_ref().err().map(|fault| (name, fault.clone())));
         }
         for (name, (_, tls)) in &keys.listeners {
+            self.renewal.note_certificate(name, tls.expires_at_ms());
             if tls.expires_at_ms() < env.wall_ms() {
                 self.warn(env, format!("the certificate of listener {name} has expired; renew it"));
             }
@@ -402,6 +406,8 @@ impl Keyring {
                 self.kerberos.load(env.disk(), layers, name, self.has_kerberos_nodes(name));
             faults.extend(loaded.err().map(|fault| (name, fault)));
         }
+        let failed = faults.keys().map(|name| (*name).clone()).collect();
+        self.renewal.note_failed(RenewedPart::Listeners, failed);
         faults.iter().map(|(name, fault)| format!("listener {name}: {fault}")).collect()
     }
 }

@@ -3,6 +3,8 @@
 //! At many identity providers people choose their own names, and a node's user may do everything. A node knows its own user. It knows
 //! the users of other nodes only as super users that could log in at a listener for nodes, so those are refused too.
 
+use std::collections::BTreeSet;
+
 use ottla_client::{LoginMechanism, TokenLogin};
 use ottla_config::{BrokerConfig, SecurityProtocol, secured};
 use ottla_metadata::image::MetadataImage;
@@ -77,6 +79,24 @@ pub(crate) fn principals(
         own.listener.protocol != SecurityProtocol::Ssl || keyring.tls(&own.listener.name).is_some()
     };
     keyring.own_logins().iter().filter(is_knowable).map(principal).collect()
+}
+
+/// The users who can log in here without a stored password: the node's own SCRAM users, and those of PLAIN.
+pub(crate) fn with_password(config: &BrokerConfig, keyring: &Keyring) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for listener in config.served_listeners().filter(|one| one.protocol.has_login()) {
+        let name = &listener.name;
+        if config.sasl_mechanisms(name).iter().any(|offered| offered == users::PLAIN)
+            && let Ok(all) = users::plain_users(config, name)
+        {
+            names.extend(all.users().map(|(user, _)| user.to_owned()));
+        }
+        let own = keyring.own_passwords().into_iter().map(|login| login.user);
+        names.extend(own.filter(|user| {
+            ScramMechanism::ALL.iter().any(|one| keyring.own_user(name, *one, user).is_some())
+        }));
+    }
+    names
 }
 
 fn certificate_user(config: &BrokerConfig, own: &OwnLogin<'_>) -> Option<String> {

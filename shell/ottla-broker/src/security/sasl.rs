@@ -19,6 +19,7 @@ use ottla_sasl::scram::{Challenge, ClientFirst, ScramKeys, ScramMechanism, Secre
 
 use super::keyring::{Keyring, PeerRole};
 use super::node_users;
+use super::open_logins::{LoginBasis, LoginCredential};
 use crate::security::users::{self, PLAIN};
 
 /// Random bytes of the server's nonce.
@@ -36,6 +37,8 @@ pub(crate) struct SaslSession {
     ends_at: Option<MonoTime>,
     /// The password of PLAIN or the stored key of SCRAM that the login was checked against.
     credential: Option<SecretBytes>,
+    /// The delegation token of the login, and the time at which it expired then.
+    delegation_token: Option<(Str, i64)>,
 }
 
 /// The places in which a node looks for users.
@@ -225,6 +228,7 @@ impl SaslSession {
             user: None,
             ends_at: None,
             credential: None,
+            delegation_token: None,
         }
     }
 
@@ -237,8 +241,24 @@ impl SaslSession {
         self.ends_at.is_some_and(|end| end <= now)
     }
 
-    /// Whether the user has been deleted, or has got another password, since the login.
+    /// `None` before the login, and for a login that this node cannot see end.
+    pub(crate) fn basis(&self) -> Option<LoginBasis> {
+        let (user, kind) = self.user.clone()?;
+        let credential = match (kind, self.delegation_token.clone()) {
+            (_, Some((id, end_ms))) => LoginCredential::DelegationToken { id, end_ms },
+            (MechanismKind::Plain, _) => LoginCredential::Plain,
+            (MechanismKind::Scram(mechanism), _) => LoginCredential::Scram(mechanism),
+            (MechanismKind::Bearer | MechanismKind::Kerberos, _) => return None,
+        };
+        Some(LoginBasis { listener: Arc::clone(&self.listener), user, credential })
+    }
+
+    /// Whether the user has been deleted, has got another password, or has lost her delegation token since the login began.
     pub(crate) fn is_revoked<E: Env>(&self, realm: &LoginRealm<'_, E>) -> bool {
+        if let Some((id, end_ms)) = &self.delegation_token {
+            let token = realm.image.and_then(|image| image.delegation_tokens.get(id));
+            return token.is_none_or(|token| token.end_ms() < *end_ms);
+        }
         let (Some((user, kind)), Some(credential)) = (&self.user, &self.credential) else {
             return false;
         };
@@ -327,7 +347,10 @@ impl SaslSession {
             SaslState::Challenged { chosen, challenge, is_token } => {
                 let named = ProvenUser::by_password(challenge.user());
                 let answer = challenge.check(message)?.into_bytes();
-                (chosen, if is_token { realm.token_owner(&named.name)? } else { named }, answer)
+                let owner = is_token.then(|| realm.token_owner(&named.name)).transpose()?;
+                let end_ms = owner.as_ref().and_then(|owner| owner.until_ms);
+                self.delegation_token = end_ms.map(|end_ms| (Str::from(&named.name), end_ms));
+                (chosen, owner.unwrap_or(named), answer)
             }
             SaslState::Ticketed(chosen, acceptor) => {
                 return self.kerberos(realm, chosen, acceptor.step(message));

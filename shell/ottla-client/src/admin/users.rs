@@ -75,7 +75,7 @@ impl<E: Env> Admin<E> {
         self.alter_users(&request, || format!("set the password of {user:?}")).await
     }
 
-    /// Deletes a user's passwords, so that the user cannot log in any more.
+    /// Deletes a user's passwords, so that the user cannot log in any more. Ottla also closes her connections and ends her tokens.
     ///
     /// # Errors
     /// The error that the cluster returns.

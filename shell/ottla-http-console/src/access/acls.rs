@@ -1,6 +1,5 @@
 //! Lists, adds and deletes ACLs.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_client::Admin;
@@ -15,7 +14,7 @@ use ottla_metadata::image::Acl;
 use ottla_protocol::Str;
 use ottla_protocol::acl::{
     AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME, GROUP_PREFIX,
-    WILDCARD, check_group_principal,
+    WILDCARD,
 };
 use ottla_trees::IndirectSort;
 
@@ -112,7 +111,6 @@ pub(super) async fn add(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
         operation: AclOperation::All,
         permission: if denies { AclPermission::Deny } else { AclPermission::Allow },
     };
-    check_effect(&first)?;
     let chosen = AclOperation::VALUES
         .iter()
         .filter(|one| form.is_checked(&format!("{kind}.{}", word(one.name()))));
@@ -120,6 +118,7 @@ pub(super) async fn add(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
     if acls.is_empty() {
         return Err(HttpError::new(422, "choose at least one operation"));
     }
+    acls.iter().try_for_each(AclBinding::check).map_err(|fault| HttpError::new(422, fault))?;
     let command = command(if denies { "acl deny" } else { "acl allow" }, &acls);
     let command = command.options("--host", (first.host != WILDCARD).then_some(&first.host));
     let admin = Admin::new(call.client()?);
@@ -127,28 +126,6 @@ pub(super) async fn add(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
         admin.create_acls(&acls).await?;
         Ok(ChangeDone::new(format!("Added {}.", counted(acls.len(), "ACL"))))
     }))
-}
-
-/// Rejects an ACL that the cluster would store and never apply.
-fn check_effect(acl: &AclBinding) -> HttpResult<()> {
-    let is_legal = |one: char| one.is_ascii_alphanumeric() || "._-".contains(one);
-    let is_for_all = acl.name == WILDCARD && acl.pattern_type == AclPatternType::Literal;
-    let address = acl.host.split_once('/').map_or(&*acl.host, |(address, _)| address);
-    let fault = if acl.principal == "User:" {
-        "fill in the user"
-    } else if acl.resource_type == AclResourceType::Topic
-        && !is_for_all
-        && !acl.name.chars().all(is_legal)
-    {
-        "no topic has such a name: use * alone for all topics, or a prefix without *"
-    } else if acl.host != WILDCARD && address.parse::<IpAddr>().is_err() {
-        "use an IP address or a network: names of hosts never match"
-    } else if let Err(fault) = check_group_principal(&acl.principal, acl.permission) {
-        fault
-    } else {
-        return Ok(());
-    };
-    Err(HttpError::new(422, fault))
 }
 
 pub(super) async fn delete(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<ConsoleChange> {

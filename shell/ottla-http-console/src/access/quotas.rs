@@ -68,6 +68,7 @@ pub(super) async fn set(call: Arc<HttpCall>, form: ActionForm) -> HttpResult<Con
         .iter()
         .map(|part| (Str::from(*part), form.required(part).ok().map(Str::copy_from)))
         .collect_map();
+    ottla_client::admin::check_quota_holder(&holder).map_err(|fault| HttpError::new(422, fault))?;
     let limit =
         form.number::<f64>("limit")?.ok_or_else(|| HttpError::new(422, "fill in the limit"))?;
     // The form gives byte rates in megabytes per second.

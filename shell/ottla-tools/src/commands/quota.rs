@@ -90,11 +90,17 @@ pub fn run(command: QuotaCommand) -> Exit {
         QuotaCommand::List { output, connection } => {
             connection.run(|client| list(Admin::new(client), output))
         }
-        QuotaCommand::Set { limits, holder, connection } => connection.run(|client| async move {
-            Admin::new(client).alter_quotas(&holder.holder(), &limits).await?;
-            limits.iter().for_each(|(key, _)| output::print(&format!("{key} set\n")));
-            Ok(Exit::Done)
-        }),
+        QuotaCommand::Set { limits, holder, connection } => {
+            let holder = holder.holder();
+            if let Err(fault) = ottla_client::admin::check_quota_holder(&holder) {
+                return crate::exit::report(Failure::Input(fault));
+            }
+            connection.run(|client| async move {
+                Admin::new(client).alter_quotas(&holder, &limits).await?;
+                limits.iter().for_each(|(key, _)| output::print(&format!("{key} set\n")));
+                Ok(Exit::Done)
+            })
+        }
         QuotaCommand::Delete { keys, holder, connection } => {
             connection.run(|client| delete(Admin::new(client), holder.holder(), keys))
         }

@@ -22,7 +22,7 @@ pub enum UserCommand {
     /// Create a user, or give one another password. The password is the first line of standard input.
     #[command(aliases = ["add", "create"])]
     Set(ChangeUser),
-    /// Delete a user. Open connections stay open.
+    /// Delete a user. That closes her connections and ends her delegation tokens.
     #[command(alias = "rm")]
     Delete(ChangeUser),
 }

@@ -8,7 +8,7 @@ use ottla_env::Env;
 use ottla_metadata::image::ListenerEndpoint;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use ottla_protocol::private_fields::BuildName;
+use ottla_protocol::private_fields::{BuildName, NodeFinding};
 use ottla_protocol::{ErrorCode, Str};
 
 use crate::api::context::RequestContext;
@@ -48,10 +48,14 @@ pub(crate) async fn handle<E: Env>(
         }
     };
     let is_asked = context.is_controller && BuildName::is_asked(&request.unknown_tagged_fields);
+    let wants_findings =
+        context.is_controller && NodeFinding::is_asked(&request.unknown_tagged_fields);
+    let findings = wants_findings
+        .then(|| NodeFinding::field(&node.config.keyring().renewal.findings(node.env.wall_ms())));
     DescribeClusterResponse {
-        unknown_tagged_fields: is_asked
-            .then(|| NodeBuild::own().name().field())
+        unknown_tagged_fields: findings
             .into_iter()
+            .chain(is_asked.then(|| NodeBuild::own().name().field()))
             .chain(backup)
             .chain(principals::answer(node, context, &request.unknown_tagged_fields))
             .collect(),

@@ -1,5 +1,6 @@
 //! DescribeDelegationToken (key 41): v1-3. The tokens of some users or of all, with their HMACs (KIP-48, KIP-373). A
-//! client needs no right for a token that it owns, has requested or may renew.
+//! client needs no right for a token that it owns, has requested or may renew. Without an authorizer it sees only those, because
+//! the response lets it log in with them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,12 +49,14 @@ pub(crate) async fn handle<E: Env>(
         let is_asked = asked
             .as_ref()
             .is_none_or(|asked| token.principals().any(|one| asked.contains(one.as_str())));
-        is_asked
-            && access.as_ref().is_none_or(|access| {
-                token.principals().any(|one| *one == client)
-                    || access.allows_case(RightCase::ByTokenId, id)
+        let may_see_others = match &access {
+            Some(access) => {
+                access.allows_case(RightCase::ByTokenId, id)
                     || access.allows_case(RightCase::ByOwner, &token.owner)
-            })
+            }
+            None => node.security.authorizer.is_some(),
+        };
+        is_asked && (may_see_others || token.principals().any(|one| *one == client))
     });
     let tokens = tokens.map(|(id, token)| described(secret, id, token, context.version)).collect();
     DescribeDelegationTokenResponse { tokens, ..Default::default() }

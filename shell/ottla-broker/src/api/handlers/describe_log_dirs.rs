@@ -75,7 +75,11 @@ pub(crate) async fn handle<E: Env>(
         unknown_tagged_fields.push(load_notes::of(node, &here).field());
     }
     if ControllerBuild::is_asked(&request.unknown_tagged_fields) {
-        unknown_tagged_fields.push(controller_builds::field(node).await);
+        let (builds, findings) = controller_builds::ask_all(node).await;
+        if !is_asked {
+            unknown_tagged_fields.insert(0, NodeFinding::field(&findings));
+        }
+        unknown_tagged_fields.push(ControllerBuild::field(&builds));
     }
     DescribeLogDirsResponse { results, unknown_tagged_fields, ..Default::default() }
 }

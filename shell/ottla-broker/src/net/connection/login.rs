@@ -22,6 +22,7 @@ use crate::api::handlers::api_versions;
 use crate::api::principal::Principal;
 use crate::api::{body, dispatch};
 use crate::node::Node;
+use crate::security::open_logins::OpenLogin;
 use crate::security::sasl::{ChosenMechanism, LoginRealm, SaslRefusal, SaslSession, SaslStep};
 
 /// Time that a client has for its login.
@@ -32,6 +33,8 @@ const FRAME_MAX: usize = 64 << 10;
 /// The login on a listener that wants one.
 pub(super) struct ConnectionLogin {
     session: SaslSession,
+    /// `None` if the stream cannot be closed from outside.
+    entry: Option<OpenLogin>,
     /// `sasl.server.max.receive.size`
     frame_bytes: usize,
     /// The limits that apply to the connection once the client has logged in.
@@ -41,11 +44,12 @@ pub(super) struct ConnectionLogin {
 impl ConnectionLogin {
     pub(super) fn new(
         session: SaslSession,
+        entry: Option<OpenLogin>,
         frame_bytes: i32,
         later: ConnectionLimits,
     ) -> ConnectionLogin {
         let frame_bytes = usize::try_from(frame_bytes).unwrap_or(0);
-        ConnectionLogin { session, frame_bytes, later }
+        ConnectionLogin { session, entry, frame_bytes, later }
     }
 
     /// Limits of the connection before the login.
@@ -85,6 +89,8 @@ pub(crate) enum LoginFailure {
     /// The client's message was refused.
     Refused(&'static str, LoginRefusal),
     Ticket(TicketRefusal),
+    /// The client began with a Kerberos token, as clients of Kafka 0.9 did.
+    NoHandshake,
 }
 
 impl std::fmt::Display for LoginFailure {
@@ -98,6 +104,10 @@ impl std::fmt::Display for LoginFailure {
             }
             LoginFailure::Refused(mechanism, refusal) => write!(f, "{mechanism}: {refusal}"),
             LoginFailure::Ticket(refusal) => write!(f, "{GSSAPI}: {refusal}"),
+            LoginFailure::NoHandshake => write!(
+                f,
+                "{GSSAPI}: the client sent a Kerberos token without a SaslHandshake, which Kafka 4 refuses too; update the client"
+            ),
         }
     }
 }
@@ -131,6 +141,9 @@ impl<E: Env> ClientConnection<E> {
             self.node.env.sleep(Duration::from_millis(delay.into())).await;
         }
         let (answer, failure) = answered?;
+        if chosen.is_some() {
+            self.watch_login()?;
+        }
         let is_silent = match &failure {
             Some(LoginFailure::Ticket(refusal)) => refusal.is_temporary(),
             // In the oldest SASL protocol, the last token of GSSAPI has no response.
@@ -141,6 +154,15 @@ impl<E: Env> ClientConnection<E> {
         }
         self.active_at = self.node.env.now();
         failure.map_or(Ok(None), |failure| Err(ConnectionEnd::LoginFailed(failure)))
+    }
+
+    /// Lets the node close this connection when its login is ended. That may have happened while the client was logging in.
+    fn watch_login(&self) -> Result<(), ConnectionEnd> {
+        let Some(login) = self.login.as_deref().filter(|login| login.is_done()) else {
+            return Ok(());
+        };
+        login.entry.iter().for_each(|entry| entry.set_basis(login.session.basis()));
+        if self.is_revoked(login) { Err(ConnectionEnd::LoginRevoked) } else { Ok(()) }
     }
 
     #[cold]
@@ -163,6 +185,10 @@ impl<E: Env> ClientConnection<E> {
             };
             let answer = EncodedResponse { length: message.len(), chunks: vec![message] };
             return Ok((answer, failure));
+        }
+        // A token of the GSS-API begins with this tag. No request does, because no API has so large a key.
+        if frame.first() == Some(&0x60) {
+            return Err(ConnectionEnd::LoginFailed(LoginFailure::NoHandshake));
         }
         let request = dispatch::request::<E>(frame, &mut self.context);
         let request = request.map_err(ConnectionEnd::Refused)?;
@@ -212,7 +238,7 @@ impl<E: Env> ClientConnection<E> {
                         format!("{message} with SASL mechanism {mechanism}")
                     }
                     LoginFailure::Ticket(_) => format!("{message} with SASL mechanism {GSSAPI}"),
-                    LoginFailure::Mechanism(_) => message.to_owned(),
+                    LoginFailure::Mechanism(_) | LoginFailure::NoHandshake => message.to_owned(),
                 };
                 let response = SaslAuthenticateResponse {
                     error_code: ErrorCode::SaslAuthenticationFailed.code(),

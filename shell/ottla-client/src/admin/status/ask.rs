@@ -71,6 +71,8 @@ pub(super) struct ClusterAnswers {
     pub(super) balancer_findings: Vec<BalancerFinding>,
     /// The versions of the nodes that are only controllers.
     pub(super) controller_builds: BTreeMap<i32, NodeBuild>,
+    /// The problems that belong to no broker. Each place is complete.
+    pub(super) findings: BTreeSet<(String, String)>,
     /// `min.insync.replicas` of topics with missing replicas.
     pub(super) min_insync: BTreeMap<Str, usize>,
 }
@@ -83,7 +85,7 @@ enum NodeReport {
     /// The user may not describe the cluster, so its health cannot be judged.
     Denied(Error),
     Controller(ControllerReport),
-    ControllerBuilds(BTreeMap<i32, NodeBuild>),
+    ControllerBuilds((BTreeMap<i32, NodeBuild>, Vec<NodeFinding>)),
 }
 
 /// The state that the tasks of one status query share.
@@ -160,7 +162,10 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
                 answers.slow = report.slow;
                 answers.balancer_findings = report.balancer_findings;
             }
-            NodeReport::ControllerBuilds(builds) => answers.controller_builds.extend(builds),
+            NodeReport::ControllerBuilds((builds, findings)) => {
+                answers.controller_builds.extend(builds);
+                answers.findings.extend(findings.into_iter().map(|one| (one.problem, one.place)));
+            }
         }
     }
     note_unreachable_brokers(&mut answers, &bootstrap);
@@ -168,6 +173,9 @@ pub(super) async fn ask_cluster<E: Env>(client: &Client<E>) -> Result<ClusterAns
     if let Some((address, cluster)) = best.or_else(|| topics.pop_first()) {
         answers.topics = cluster;
         answers.min_insync = min_insync(client, &address, &answers).await;
+    } else {
+        let problem = "cannot tell the state of the partitions: no node has listed them in time";
+        answers.findings.insert((problem.to_owned(), bootstrap));
     }
     Ok(answers)
 }
@@ -323,7 +331,10 @@ async fn ask_node<E: Env>(round: Arc<AskRound<E>>, id: i32, address: String) {
         return report_gone(&round, id, Vec::new()).await;
     }
     let contact = Some(NodeContact::Answers);
-    let (log_dirs, findings) = log_dirs.unwrap_or_default();
+    let (log_dirs, findings) = log_dirs.unwrap_or_else(|error| {
+        let problem = format!("cannot tell the state of disks and logs: {error}");
+        (Vec::new(), vec![NodeFinding { problem, place: address }])
+    });
     let is_closed = is_closed.unwrap_or_default();
     let own = NodeAnswers { contact, build, log_dirs, findings, is_closed };
     let _late = round.reports.send(NodeReport::Node(id, own)).await;

@@ -127,6 +127,9 @@ fn findings(view: &ClusterStatus) -> impl Iterator<Item = ClusterProblem> {
             kinds.entry(finding.problem.clone()).or_default().push(place);
         }
     }
+    for (problem, place) in &view.findings {
+        kinds.entry(problem.clone()).or_default().push(place.clone());
+    }
     // Findings about a broker that is down or decommissioned are skipped, because that is reported separately.
     for finding in &view.balancer_findings {
         let problem = format!(

@@ -111,6 +111,7 @@ pub(super) async fn log_dirs(
     let unknown_tagged_fields = has_tags.then(NodeFinding::question).into_iter().collect();
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
     let answer = peer.call(&request, Duration::ZERO).await?;
+    Error::check(answer.error_code, || "describe the log directories".to_owned(), None)?;
     let bytes = |count: i64| u64::try_from(count).ok();
     let dirs = answer.results.into_iter().map(|dir| LogDirStatus {
         path: dir.log_dir.to_string(),
@@ -133,10 +134,10 @@ pub(super) async fn build(peer: &Connection<impl Env>) -> Option<NodeBuild> {
     BuildName::among(&answer.unknown_tagged_fields).as_ref().map(NodeBuild::named)
 }
 
-/// The builds of the nodes that are only controllers. The broker asks them, because clients cannot log in there.
+/// The builds and the problems of the nodes that are only controllers. The broker asks them, because clients cannot log in there.
 pub(super) async fn controller_builds(
     peer: &Connection<impl Env>,
-) -> Option<BTreeMap<i32, NodeBuild>> {
+) -> Option<(BTreeMap<i32, NodeBuild>, Vec<NodeFinding>)> {
     let unknown_tagged_fields = vec![ControllerBuild::question()];
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields };
     // Versions before 2 have no tagged fields.
@@ -145,7 +146,11 @@ pub(super) async fn controller_builds(
     }
     let answer = peer.call(&request, Duration::ZERO).await.ok()?;
     let builds = ControllerBuild::among(&answer.unknown_tagged_fields)?;
-    Some(builds.iter().map(|one| (one.node_id, NodeBuild::named(&one.build))).collect_map())
+    let builds = builds.iter().map(|one| (one.node_id, NodeBuild::named(&one.build)));
+    Some((
+        builds.collect_map(),
+        NodeFinding::among(&answer.unknown_tagged_fields).unwrap_or_default(),
+    ))
 }
 
 /// Whether the broker takes no new replicas.

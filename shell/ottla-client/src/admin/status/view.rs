@@ -109,6 +109,8 @@ pub struct ClusterStatus {
     /// The reassignments in progress.
     pub moves: BTreeMap<TopicPartition, Reassignment>,
     pub(super) balancer_findings: Vec<BalancerFinding>,
+    /// The problems that belong to no broker, each with its place.
+    pub(super) findings: BTreeSet<(String, String)>,
 }
 
 /// Combines the responses of all nodes.
@@ -166,6 +168,7 @@ pub(super) fn view(answers: ClusterAnswers) -> ClusterStatus {
         ailing,
         moves: answers.moving,
         balancer_findings: answers.balancer_findings,
+        findings: answers.findings,
     }
 }
 

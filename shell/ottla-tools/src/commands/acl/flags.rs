@@ -1,16 +1,14 @@
 //! Turns the flags of `ottla acl` into ACLs and filters. Rejects ACLs that a cluster would store but never apply.
 
 use clap::{ArgGroup, Args};
-use ottla_admin::acl_names::{group_principal, host, operation, principal};
+use ottla_admin::acl_names::{group_principal, operation, principal};
 use ottla_client::admin::{AclBinding, AclFilter, AclNames};
 use ottla_protocol::Str;
 use ottla_protocol::acl::AclOperation::{
-    self, All, AlterConfigs, Create, Describe, DescribeConfigs, Read, Write,
+    self, AlterConfigs, Create, Describe, DescribeConfigs, Read, Write,
 };
 use ottla_protocol::acl::AclResourceType::{self, Cluster, Group, Topic, TransactionalId};
-use ottla_protocol::acl::{
-    AclPatternType, AclPermission, CLUSTER_NAME, GROUP_PREFIX, WILDCARD, check_group_principal,
-};
+use ottla_protocol::acl::{AclPatternType, AclPermission, CLUSTER_NAME, GROUP_PREFIX, WILDCARD};
 
 #[derive(Debug, Args)]
 pub(super) struct AclGrant {
@@ -40,31 +38,16 @@ pub(super) struct AclGrant {
     #[arg(long, requires = "topic")]
     webhook: bool,
     /// Only for clients with this IP address, or in a network like 10.0.0.0/8.
-    #[arg(long, default_value = WILDCARD, value_parser = host)]
-    host: Str,
+    #[arg(long, default_value = WILDCARD)]
+    host: String,
 }
 
 impl AclGrant {
     /// Builds the ACLs that the flags describe. The error text tells the user which flag to change.
     pub(super) fn acls(&self, permission: AclPermission) -> Result<Vec<AclBinding>, String> {
         let principal = user_or_group(&self.user, self.members);
-        check_group_principal(&principal, permission)?;
         let mut acls = Vec::new();
         for (resource_type, pattern_type, name) in self.patterns()? {
-            if resource_type == Topic
-                && name.contains('*')
-                && (name != WILDCARD || self.resources.prefixed)
-            {
-                return Err(format!(
-                    "no topic matches {name:?}; use '*' alone, or --prefixed and a name without '*'"
-                ));
-            }
-            let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-*".contains(c);
-            if resource_type == Topic && !name.chars().all(is_legal) {
-                return Err(format!(
-                    "no topic matches {name:?}: names of topics have only letters, digits, '.', '_' and '-'"
-                ));
-            }
             if name.contains(',') && resource_type != AclResourceType::User {
                 crate::output::eprint_line(&format!(
                     "warning: {name:?} is the name of one {resource_type}; repeat the flag to name several"
@@ -75,7 +58,7 @@ impl AclGrant {
                 name: name.clone(),
                 pattern_type,
                 principal: principal.clone(),
-                host: self.host.clone(),
+                host: Str::from(&self.host),
                 operation,
                 permission,
             }));
@@ -83,6 +66,7 @@ impl AclGrant {
         if acls.is_empty() {
             return Err("name a resource: --topic, --group, --transactional-id or --cluster".into());
         }
+        acls.iter().try_for_each(AclBinding::check)?;
         acls.sort_unstable();
         acls.dedup();
         Ok(acls)
@@ -120,10 +104,6 @@ impl AclGrant {
             .chain(&self.operation)
             .copied()
             .collect();
-        let known = resource_type.operations() | All.bit();
-        if let Some(foreign) = operations.iter().find(|operation| known & operation.bit() == 0) {
-            return Err(format!("a {resource_type} has no operation {foreign}"));
-        }
         if operations.is_empty() {
             return Err(format!("no operation is given for the {resource_type}; add --operation"));
         }

@@ -30,7 +30,7 @@ pub(super) async fn topics(
     holders: &[i32],
     is_wanted: impl Fn(&Topic) -> bool,
 ) -> CommandResult<TopicsWithMinIsr> {
-    let cluster = all_topics(admin, holders).await?;
+    let cluster = all_topics(admin, holders, "DESCRIBE and DESCRIBE_CONFIGS").await?;
     let wanted: Vec<&Topic> = cluster.topics.values().filter(|topic| is_wanted(topic)).collect();
     let mut facts = Vec::new();
     for some in wanted.chunks(TOPICS_AT_ONCE) {
@@ -65,8 +65,12 @@ pub(super) fn named(places: &[String]) -> String {
 }
 
 /// Returns the metadata of all topics, or fails if the user may not describe one of them. A Metadata response silently omits such
-/// topics, so it is compared with the logs that the brokers in `holders` report.
-async fn all_topics(admin: &Admin<OsEnv>, holders: &[i32]) -> CommandResult<Arc<Cluster>> {
+/// topics, so it is compared with the logs that the brokers in `holders` report. The error asks for `rights`.
+pub(super) async fn all_topics(
+    admin: &Admin<OsEnv>,
+    holders: &[i32],
+    rights: &str,
+) -> CommandResult<Arc<Cluster>> {
     let before = admin.list_topics().await?;
     let mut held = BTreeSet::new();
     for id in holders {
@@ -89,7 +93,7 @@ async fn all_topics(admin: &Admin<OsEnv>, holders: &[i32]) -> CommandResult<Arc<
         0 => Ok(admin.list_topics().await?),
         count => Err(Failure::Denied(format!(
             "you may not describe {count} topics of this cluster, so it cannot be judged; an administrator must allow \
-             DESCRIBE and DESCRIBE_CONFIGS on all topics"
+             {rights} on all topics"
         ))),
     }
 }

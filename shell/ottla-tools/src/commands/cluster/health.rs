@@ -18,6 +18,10 @@ const ADVICE_MAX: Duration = Duration::from_millis(600);
 pub(super) async fn health(admin: &Admin<OsEnv>, format: Format) -> CommandResult {
     let status = admin.cluster_status().await?;
     let problems = status.problems();
+    // The status has only the topics that the user may describe.
+    if problems.is_empty() {
+        facts::all_topics(admin, &facts::responsive_brokers(&status), "DESCRIBE").await?;
+    }
     let notes = status.notes();
     output::print(&match format {
         Format::Text => text(&problems, &notes),
