@@ -1,7 +1,7 @@
 //! The dry run and `verify`. Both make the mirror's decisions and change nothing. Whatever a dry run would copy is a fault for
 //! `verify`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use ottla_client::admin::{AclBinding, AclOperation};
@@ -88,8 +88,9 @@ async fn inspect<E: Env>(context: &MirrorContext<E>, verifies: bool) -> MirrorRe
     }
     inspection.topics(&notes).await?;
     inspection.schemas().await?;
+    let entries = notes.entries.clone();
     inspection.groups(GroupTranslator::with_notes(notes)).await?;
-    inspection.access().await?;
+    inspection.access(&entries).await?;
     Ok(MirrorReport { lines: inspection.lines })
 }
 
@@ -317,13 +318,18 @@ impl<E: Env> MirrorInspection<'_, E> {
         Ok((left > 0).then(|| format!("; it will run up to {left} finished jobs again")))
     }
 
-    async fn access(&mut self) -> MirrorResult {
+    async fn access(&mut self, notes: &BTreeMap<String, String>) -> MirrorResult {
         let options = &self.context.options;
-        let found = AccessPlan::find(self.context, &self.copied).await;
+        let found = AccessPlan::find(self.context, &self.copied, notes).await;
         let Some(plan) = self.checked(("acl", "*"), found)? else { return Ok(()) };
         let lacks = if self.verifies { "the target lacks " } else { "" };
         for acl in &plan.acls {
             self.add(Copy, ("acl", &acl.principal), format!("{lacks}{}", rule(acl)));
+        }
+        for acl in &plan.revoked {
+            let detail =
+                format!("the target still has {}, which the source has revoked", rule(acl));
+            self.add(Copy, ("acl", &acl.principal), detail);
         }
         for acl in &plan.left_out {
             self.add(
@@ -340,7 +346,7 @@ impl<E: Env> MirrorInspection<'_, E> {
             self.add(Copy, ("quota", &settings::listed(&holder)), format!("{lacks}{limits}"));
         }
         let kinds = [
-            ("acl", options.with_acls, plan.acls.is_empty(), "--acls"),
+            ("acl", options.with_acls, plan.acls.is_empty() && plan.revoked.is_empty(), "--acls"),
             ("quota", options.with_quotas, plan.quotas.is_empty(), "--quotas"),
         ];
         for (kind, is_asked, is_complete, flag) in kinds {

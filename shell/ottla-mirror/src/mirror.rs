@@ -236,7 +236,7 @@ async fn finish<E: Env>(context: &MirrorContext<E>) -> MirrorResult {
     await_markers(context).await;
     let mut translator = GroupTranslator::new(&state_topic(&context.name()));
     let translated = translator.translate_all(context, true).await;
-    access::copy(context).await;
+    access::copy(context, &mut None).await;
     let (mut lines, unaudited) = match audit::audit(context).await {
         Ok(lines) => (lines, None),
         Err(fault) => (Vec::new(), Some(format!("the copies cannot be checked {fault}"))),

@@ -2,7 +2,8 @@
 //!
 //! Partition 0 has the positions (how far each source partition is copied). They are written in the same transactions as the copied
 //! records. Partition 1 has entries ("notes") that are written outside of any transaction: the instance that owns the mirror's name
-//! and its heartbeat, the origins and the settings of topics, and the group offsets that the mirror has set.
+//! and its heartbeat, the origins and the settings of topics, the group offsets that the mirror has set, and the ACLs that
+//! it has created.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
