@@ -16,6 +16,7 @@ use ottla_trees::CollectTree;
 
 use crate::data_loss::{TTL_KEY, is_same};
 use crate::declaration::Declaration;
+use crate::passwords::PasswordMatch;
 
 #[derive(Default)]
 pub struct ClusterState {
@@ -31,6 +32,10 @@ pub struct ClusterState {
     pub(crate) acls: Option<BTreeSet<AclBinding>>,
     pub(crate) quotas: BTreeMap<QuotaHolder, BTreeMap<Str, f64>>,
     pub(crate) users: BTreeMap<Str, UserListing>,
+    /// The users whose passwords the files give. It is empty unless the run is to set them.
+    pub(crate) passwords: BTreeMap<Str, PasswordMatch>,
+    /// The principals of the caller and its groups, if `--prune` must spare their rights.
+    pub(crate) caller: Vec<Str>,
     /// The defaults of the keys that `--exact` resets. No key of a topic has the name of a queue's key.
     pub(crate) defaults: BTreeMap<String, String>,
 }
@@ -84,12 +89,18 @@ impl ClusterState {
             };
         }
         if declared.is_none_or(|files| files.quotas.is_some()) {
-            state.quotas = admin
-                .list_quotas()
-                .await?
-                .into_iter()
-                .map(|quota| (quota.holder, quota.limits))
-                .collect_map();
+            let has_entries = declared.is_none_or(|files| !files.has_bare_quotas);
+            let quotas = match admin.list_quotas().await {
+                // A caller whose files set no quota need not have the right to see them.
+                Err(error)
+                    if !has_entries
+                        && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) =>
+                {
+                    Vec::new()
+                }
+                listed => listed?,
+            };
+            state.quotas = quotas.into_iter().map(|one| (one.holder, one.limits)).collect_map();
         }
         if declared.is_none_or(|files| files.users.is_some()) {
             state.users = admin

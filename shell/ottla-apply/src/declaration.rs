@@ -23,7 +23,7 @@ pub struct Declaration {
     pub(crate) users: Option<Section<Str, DeclaredUser>>,
     /// The declared users and groups of users, with or without a password, such as `User:ann`.
     pub(crate) principals: BTreeSet<Str>,
-    /// Whether a file has the heading `acls` or `quotas` with nothing below it.
+    /// Whether the section `acls` or `quotas` is only a heading, or is only implied by the declared users.
     pub(crate) has_bare_acls: bool,
     pub(crate) has_bare_quotas: bool,
     pub subjects: Section<String, DeclaredSubject>,
@@ -45,11 +45,12 @@ pub(crate) struct DeclaredTopic {
 }
 
 impl Declaration {
-    /// A bare heading of rights is left when their last line is removed, so with `--exact` the declared users lose their rights.
-    /// It may also be the end of a file that was cut, so it gives `--prune` no rights of others to delete.
-    pub fn read_bare_headings(&mut self, is_exact: bool) {
-        self.has_bare_acls &= self.acls.is_none();
-        self.has_bare_quotas &= self.quotas.is_none();
+    /// A section of rights goes with its last line, or is left as a bare heading. With `--exact` the declared users then lose these
+    /// rights. The file may also have been cut, so such a section gives `--prune` no rights of others to delete.
+    pub fn read_empty_sections(&mut self, is_exact: bool) {
+        let owns_rights = is_exact && !self.principals.is_empty();
+        self.has_bare_acls = self.acls.is_none() && (self.has_bare_acls || owns_rights);
+        self.has_bare_quotas = self.quotas.is_none() && (self.has_bare_quotas || owns_rights);
         let is_ignored = [("acls", self.has_bare_acls), ("quotas", self.has_bare_quotas)];
         if is_exact {
             self.acls = self.acls.take().or(self.has_bare_acls.then(BTreeMap::new));

@@ -12,10 +12,12 @@ pub mod files;
 
 mod change;
 pub mod data_loss;
+mod passwords;
 mod cluster_state;
 mod ownership;
 mod defaults;
 mod plan;
+mod next_run;
 pub mod lockout;
 pub mod remaining_rights;
 mod schemas;

@@ -1,10 +1,10 @@
-//! Refuses a plan after which its caller could no longer log in or change ACLs, and so could neither finish the plan nor take it back.
+//! Refuses a plan after which its caller could no longer log in, change ACLs or apply the same files, and so could neither finish the plan nor take it back.
 //! It also refuses one that may lock out the nodes. They notice that only with their next connection, so the cluster would look healthy
 //! and lose a replica with each restart.
 
 use ottla_admin::{CommandResult, principals};
 use ottla_client::admin::{AclBinding, ConfigEntry, Resource};
-use ottla_client::{Admin, Client, ClientSecurity, Login, LoginMechanism};
+use ottla_client::{Admin, Client, ClientSecurity, LoginMechanism};
 use ottla_env::os::OsEnv;
 use ottla_protocol::acl::{ALL_USERS, AclOperation, AclPermission, AclResourceType, WILDCARD};
 use ottla_protocol::private_fields::NodePrincipal;
@@ -13,17 +13,21 @@ use ottla_trees::CollectTree;
 
 use crate::change::{Change, PlanStep};
 use crate::cluster_state::ClusterState;
-use crate::files;
+use crate::declaration::Declaration;
+use crate::passwords::{self, PasswordMatch};
+use crate::{files, next_run};
+
+const ADVICE: &str = "Add --allow-lockout if you are a super user, or if you mean it";
 
 /// The errors for the steps that may lock somebody out.
 pub async fn check(
     admin: &Admin<OsEnv>,
+    declared: &Declaration,
     state: &ClusterState,
     changes: &[PlanStep],
 ) -> CommandResult<Vec<String>> {
     let acls = ClusterAcls::new(state, changes);
-    let changes_users = changes.iter().any(|step| user_of(step).is_some());
-    if !changes_users && acls.added.is_empty() && acls.deleted.is_empty() {
+    if !changes.iter().any(|step| user_of(step).is_some() || step.change.is_acl()) {
         return Ok(Vec::new());
     }
     let facts = LockoutFacts::read(admin).await?;
@@ -42,7 +46,14 @@ pub async fn check(
         errors.extend(check_node_rights(state, changes, nodes));
     }
     if !facts.is_super_user {
-        errors.extend(check_caller_rights(&facts, &acls));
+        errors.extend(check_caller_rights(&facts, &acls).or_else(|| {
+            let is_open = may_be_open(&facts.settings) && !facts.caller.is_empty();
+            let (step, right) =
+                next_run::breaking_step(declared, state, changes, &facts.caller, is_open)?;
+            Some(step.error(format_args!(
+                "\"{step}\" takes {right} from you, which the next run needs; give yourself that right in the files. {ADVICE}"
+            )))
+        }));
     }
     Ok(errors)
 }
@@ -128,7 +139,6 @@ pub(crate) fn check_node_rights(
 }
 
 fn check_caller_rights(facts: &LockoutFacts, acls: &ClusterAcls<'_>) -> Option<String> {
-    const ADVICE: &str = "Add --allow-lockout if you are a super user, or if you mean it";
     let mut candidates = vec![facts.caller.clone()];
     if facts.caller.is_empty() {
         let named = acls.added.iter().chain(&acls.deleted).map(|(acl, _)| &acl.principal);
@@ -174,30 +184,14 @@ async fn check_user(
     let password = files::password(user).ok()?;
     let is_same = match own {
         Some(own) => own.password == password,
-        None => can_log_in(client, name, password).await,
+        None => {
+            let mechanisms = ["SCRAM-SHA-512", "SCRAM-SHA-256"];
+            passwords::compare(client, name, &mechanisms, &password).await == PasswordMatch::Same
+        }
     };
     (!is_same).then(|| step.error(format_args!(
         "{name} is {whose}, and another password would end that login; give it its present password, or add --allow-lockout"
     )))
-}
-
-/// Only a login tells whether a password is the present one.
-async fn can_log_in(client: &Client<OsEnv>, user: &str, password: String) -> bool {
-    let ClientSecurity { tls, login, token, .. } = client.security();
-    if login.is_none() && token.is_none() {
-        return false;
-    }
-    for mechanism in [LoginMechanism::Scram512, LoginMechanism::Scram256] {
-        let login = Login { mechanism, user: user.to_owned(), password: password.clone() };
-        let security = ClientSecurity::new(tls.clone(), Some(login));
-        if Client::connect_with(client.env().clone(), client.options().clone(), security)
-            .await
-            .is_ok()
-        {
-            return true;
-        }
-    }
-    false
 }
 
 /// Whether several brokers have told their principals, and all the same.
@@ -239,27 +233,8 @@ impl LockoutFacts {
         {
             nodes.push(down_broker());
         }
-        let mut facts = LockoutFacts { caller: Vec::new(), is_super_user: false, nodes, settings };
-        if let Some(told) = principals::of_caller(client).await? {
-            facts.is_super_user = told.iter().any(|one| one.is_super_user);
-            facts.caller = told.into_iter().map(|one| one.principal).collect();
-            return Ok(facts);
-        }
-        // Only the broker knows the name for a certificate or a token.
-        let security = client.security();
-        let is_anonymous = security.tls.is_none() && security.token.is_none();
-        let user = security.login.as_ref().map(|login| &*login.user);
-        if let Some(user) = user.or(is_anonymous.then_some("ANONYMOUS")) {
-            let principal = Str::from(format!("User:{user}"));
-            facts.is_super_user = facts.is_in_super_users(&principal);
-            facts.caller.push(principal);
-        }
-        Ok(facts)
-    }
-
-    fn is_in_super_users(&self, principal: &str) -> bool {
-        setting(&self.settings, "super.users")
-            .is_some_and(|all| all.split(';').any(|one| one.trim() == principal))
+        let (caller, is_super_user) = identify_caller(client, &settings).await?;
+        Ok(LockoutFacts { caller, is_super_user, nodes, settings })
     }
 
     fn may_be_scram_user_of_nodes(&self, user: &str, acls: &ClusterAcls<'_>) -> bool {
@@ -274,9 +249,32 @@ impl LockoutFacts {
         let mechanism =
             setting(&self.settings, "sasl.mechanism.inter.broker.protocol").unwrap_or_default();
         mechanism.to_ascii_uppercase().starts_with("SCRAM")
-            && (self.is_in_super_users(&principal)
+            && (is_in_super_users(&self.settings, &principal)
                 || acls.holders_of_cluster_action().any(|holder| *holder == *principal))
     }
+}
+
+/// The principals of the caller and its groups, if they are known, and whether it is a super user.
+pub(crate) async fn identify_caller(
+    client: &Client<OsEnv>,
+    settings: &[ConfigEntry],
+) -> CommandResult<(Vec<Str>, bool)> {
+    if let Some(told) = principals::of_caller(client).await? {
+        let is_super_user = told.iter().any(|one| one.is_super_user);
+        return Ok((told.into_iter().map(|one| one.principal).collect(), is_super_user));
+    }
+    // Only the broker knows the name for a certificate or a token.
+    let security = client.security();
+    let is_anonymous = security.tls.is_none() && security.token.is_none();
+    let user = security.login.as_ref().map(|login| &*login.user);
+    let principal = user.or(is_anonymous.then_some("ANONYMOUS")).map(|user| format!("User:{user}"));
+    let is_super_user = principal.as_ref().is_some_and(|one| is_in_super_users(settings, one));
+    Ok((principal.into_iter().map(Str::from).collect(), is_super_user))
+}
+
+fn is_in_super_users(settings: &[ConfigEntry], principal: &str) -> bool {
+    setting(settings, "super.users")
+        .is_some_and(|all| all.split(';').any(|one| one.trim() == principal))
 }
 
 /// The settings of one broker. Empty if the caller may not read them.

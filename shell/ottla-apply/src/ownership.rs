@@ -69,7 +69,8 @@ impl<'a> DeclaredResource<'a> {
 
     /// The undeclared keys that stay, because a worker may have set them, and relies on them.
     pub(crate) fn worker_keys(&self) -> impl Iterator<Item = &'a String> {
-        self.undeclared_keys().filter(|key| WORKER_KEYS.contains(&key.as_str()))
+        self.undeclared_keys()
+            .filter(|key| WORKER_KEYS.contains(&key.as_str()) && *key != PUSH_URLS)
     }
 
     /// Throttles belong to a move that is running, and the settings of dead letters to the queue that has made them.
@@ -114,10 +115,13 @@ pub(crate) fn is_of_application(topic: &str) -> bool {
 const APPLICATION_SUFFIXES: [&str; 6] =
     ["-changelog", "-repartition", "-dlq", ".dlq", "-dlt", ".dlt"];
 
+/// `queue push` records its URLs here, so no file declares it.
+const PUSH_URLS: &str = "ottla.share.push.url.hashes";
+
 /// The keys that `queue work`, `queue push` and the HTTP routes give a queue that lacks them.
 const WORKER_KEYS: [&str; 5] = [
     "ottla.share.order.by.key",
-    "ottla.share.push.url.hashes",
+    PUSH_URLS,
     "ottla.share.retry.backoff.ms",
     "share.delivery.count.limit",
     "share.isolation.level",

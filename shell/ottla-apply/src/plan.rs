@@ -1,23 +1,20 @@
 //! Compares the declared state with that of the cluster. It does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ottla_admin::acl_names;
-use ottla_client::admin::AclBinding;
 use ottla_client::copying::description::{DescribedSettings, TopicDescription};
 use ottla_client::copying::queues::DEAD_LETTER_TOPIC;
 use ottla_protocol::Str;
-use ottla_protocol::acl::{
-    AclOperation, AclPatternType, AclPermission, AclResourceType, WILDCARD, check_group_principal,
-};
-use ottla_trees::{CollectTree, IndirectSort};
+use ottla_trees::CollectTree;
 
-use crate::change::{Change, PlanStep, SettingChange, acl_text, quota_text, resource_text};
+use crate::change::{Change, PlanStep, SettingChange, resource_text};
 use crate::cluster_state::{ClusterState, TAKES_DEAD_LETTERS, is_internal};
 use crate::data_loss;
 use crate::declaration::{Declaration, DeclaredSettings, DeclaredTopic};
-use crate::ownership::{DeclaredResource, is_of_application, owns_principal};
+use crate::ownership::{DeclaredResource, is_of_application};
 use crate::yaml::FileLocation;
+
+mod rights;
 
 #[derive(Default)]
 pub struct Plan {
@@ -27,7 +24,11 @@ pub struct Plan {
     pub notes: Vec<String>,
     /// What the declared topics, queues and users have beyond the files, and `--exact` would remove.
     pub extras: Vec<String>,
-    pub(crate) has_invalid_acl: bool,
+    /// What they have beyond the files, and even `--exact` leaves.
+    pub kept: Vec<String>,
+    /// The changes that set a password which is not known to differ.
+    pub unproven_changes: usize,
+    pub(crate) has_invalid_denial: bool,
 }
 
 #[derive(Default)]
@@ -195,7 +196,7 @@ impl Plan {
         } else {
             self.extras.extend(owner.extra_keys().map(text));
         }
-        self.notes.extend(owner.worker_keys().map(|key| {
+        self.kept.extend(owner.worker_keys().map(|key| {
             format!(
                 "{} stays, because a worker may have set it; declare the value that you want",
                 text(key)
@@ -215,161 +216,6 @@ impl Plan {
         step.settings = locations(settings);
         step.cost = (!costs.is_empty()).then(|| costs.join(", and "));
         step.costly_keys = costly_keys;
-    }
-
-    fn compare_quotas(
-        &mut self,
-        declared: &Declaration,
-        state: &ClusterState,
-        options: &PlanOptions<'_>,
-    ) {
-        let Some(quotas) = &declared.quotas else { return };
-        for (holder, (limits, location)) in quotas {
-            let differing = limits.iter().filter(|(key, limit)| {
-                state.quotas.get(holder).and_then(|found| found.get(*key)) != Some(limit)
-            });
-            let differing =
-                Vec::from_iter(differing.map(|(key, limit)| (key.clone(), Some(*limit))));
-            if !differing.is_empty() {
-                self.add(Change::AlterQuota(holder.clone(), differing), Some(location));
-            }
-        }
-        for (holder, limits) in &state.quotas {
-            let owner = holder.get("user").or(holder.values().next()).and_then(Option::as_ref);
-            let in_files = quotas.get(holder).map(|(limits, _)| limits);
-            let is_pruned = in_files.is_none()
-                && !declared.has_bare_quotas
-                && owner.is_some_and(|name| options.prunes(name));
-            let user = holder.get("user").and_then(Option::as_ref);
-            let is_owned = in_files.is_some()
-                || user.is_some_and(|name| {
-                    owns_principal(declared, options.prune, &format!("User:{name}"))
-                });
-            let extras =
-                limits.iter().filter(|(key, _)| in_files.is_none_or(|own| !own.contains_key(*key)));
-            if is_pruned || is_owned && options.is_exact {
-                let deleted = Vec::from_iter(extras.map(|(key, _)| (key.clone(), None)));
-                if !deleted.is_empty() {
-                    self.add(Change::AlterQuota(holder.clone(), deleted), None);
-                }
-            } else if is_owned {
-                self.extras.extend(
-                    extras.map(|(key, limit)| format!("{}: {key} {limit}", quota_text(holder))),
-                );
-            }
-        }
-    }
-
-    fn compare_users(
-        &mut self,
-        declared: &Declaration,
-        state: &ClusterState,
-        options: &PlanOptions<'_>,
-    ) {
-        let Some(users) = &declared.users else { return };
-        for (name, (user, location)) in users {
-            let is_new = !state.users.contains_key(name);
-            if is_new || options.resets_passwords {
-                self.add(
-                    Change::SetPassword { name: name.clone(), user: user.clone(), is_new },
-                    Some(location),
-                );
-            }
-        }
-        if !options.resets_passwords && users.keys().any(|name| state.users.contains_key(name)) {
-            self.notes.push(
-                "users that exist keep their passwords; --reset-passwords sets them".to_owned(),
-            );
-        }
-        for user in state
-            .users
-            .values()
-            .filter(|user| !users.contains_key(&user.name) && options.prunes(&user.name))
-        {
-            self.add(Change::DeleteUser(user.clone()), None);
-        }
-    }
-
-    fn compare_acls(
-        &mut self,
-        declared: &Declaration,
-        state: &ClusterState,
-        options: &PlanOptions<'_>,
-    ) {
-        let Some(acls) = &declared.acls else { return };
-        let Some(found) = &state.acls else {
-            let text = "the cluster has no authorizer, so it takes no ACLs; set authorizer.class.name on its nodes";
-            return self.errors.extend(acls.values().next().map(|location| location.error(text)));
-        };
-        // Denials come first, so that nobody has too many rights in between. ACLs of the cluster come last, in one request.
-        let mut missing = Vec::from_iter(acls.iter().filter(|(acl, _)| !found.contains(acl)));
-        missing.indirect_sort_by_key(|(acl, _)| {
-            (acl.resource_type == AclResourceType::Cluster, acl.permission != AclPermission::Deny)
-        });
-        for (acl, location) in missing {
-            if let Err(error) = check_acl(acl) {
-                self.errors.push(location.error(error));
-                self.has_invalid_acl = true;
-            } else if acl.name.ends_with('*') && acl.name != WILDCARD {
-                self.notes.push(location.error(
-                    "a * after a name is no wildcard; write the prefix alone, and prefixed: true",
-                ));
-            }
-            if (acl.resource_type.operations() | AclOperation::All.bit()) & acl.operation.bit() == 0
-            {
-                self.notes.push(location.error(format_args!(
-                    "a {} has no operation {}, so this ACL has no effect",
-                    acl.resource_type, acl.operation
-                )));
-            }
-            self.add(Change::CreateAcl(acl.clone()), Some(location));
-        }
-        self.errors.dedup();
-        self.remove_acls(declared, found, options);
-    }
-
-    /// A denial may come from those who guard the resource, so it goes only with the resource's prefix.
-    fn remove_acls(
-        &mut self,
-        declared: &Declaration,
-        found: &BTreeSet<AclBinding>,
-        options: &PlanOptions<'_>,
-    ) {
-        let Some(acls) = &declared.acls else { return };
-        let named = acls.keys().map(|acl| &acl.principal).collect_set();
-        let mut of_others = BTreeMap::<_, usize>::new();
-        let mut undeclared = Vec::from_iter(found.iter().filter(|acl| !acls.contains_key(acl)));
-        // The caller may lose its right to delete ACLs with one of the cluster.
-        undeclared.indirect_sort_by_key(|acl| acl.resource_type == AclResourceType::Cluster);
-        for acl in undeclared {
-            let is_denial = acl.permission == AclPermission::Deny;
-            let is_pruned = !declared.has_bare_acls && options.prunes(&acl.name);
-            if acl.resource_type != AclResourceType::Cluster && is_pruned {
-                self.notes.extend(is_denial.then(|| {
-                    format!(
-                        "a denial is deleted, so {} may get more rights on {}",
-                        acl.principal, acl.name
-                    )
-                }));
-                self.add(Change::DeleteAcl(acl.clone()), None);
-            } else if !owns_principal(declared, options.prune, &acl.principal) {
-                if named.contains(&acl.principal) {
-                    *of_others.entry(&acl.principal).or_default() += 1;
-                }
-            } else if is_denial {
-                self.notes.push(format!(
-                    "{} is not in the files, and stays; only --prune with its resource, or `ottla acl delete`, removes a denial",
-                    acl_text(acl)
-                ));
-            } else if options.is_exact {
-                self.add(Change::DeleteAcl(acl.clone()), None);
-            } else {
-                self.extras.push(format!("ACL: {}", acl_text(acl)));
-            }
-        }
-        self.notes.extend(of_others.iter().map(|(principal, count)| {
-            format!("{principal} has ACLs that are not in the files ({count}); they stay, unless you declare it below users and use --exact")
-        }));
     }
 }
 
@@ -396,21 +242,6 @@ fn check_dead_letters(
             "the queue stalls unless the topic {name} exists with {TAKES_DEAD_LETTERS}: true; declare it so"
         ))
     })
-}
-
-/// Kafka's protocol cannot validate an ACL without creating it.
-fn check_acl(acl: &AclBinding) -> Result<(), &'static str> {
-    check_group_principal(&acl.principal, acl.permission)?;
-    let is_wildcard = acl.name == WILDCARD && acl.pattern_type == AclPatternType::Literal;
-    let is_legal =
-        acl.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
-    match acl.resource_type {
-        _ if acl.name.is_empty() => Err("the name of the resource is empty"),
-        AclResourceType::Topic if !is_wildcard && !is_legal => Err(
-            "no topic has such a name; write '*' alone, a prefix without *, or a list in brackets",
-        ),
-        _ => acl_names::host(&acl.host).map(drop),
-    }
 }
 
 fn locations(settings: &DeclaredSettings) -> Vec<(String, FileLocation)> {

@@ -11,9 +11,9 @@ use ottla_env::os::OsEnv;
 use crate::change::{Change, PlanStep};
 use crate::cluster_state::ClusterState;
 use crate::declaration::Declaration;
-use crate::defaults;
 use crate::execution::{Execution, ExecutionMode};
 use crate::plan::{Plan, PlanOptions};
+use crate::{defaults, lockout, passwords};
 
 pub struct ApplyRun<'a> {
     pub admin: &'a Admin<OsEnv>,
@@ -28,7 +28,24 @@ pub struct ApplyRun<'a> {
 impl ApplyRun<'_> {
     /// Reads all that a plan with these options needs.
     pub async fn read_state(&self, declared: &Declaration) -> CommandResult<ClusterState> {
+        let mut state = self.read_without_passwords(declared).await?;
+        if self.options.is_exact || self.options.resets_passwords {
+            state.passwords =
+                passwords::compare_all(self.admin.client(), declared, &state.users).await;
+        }
+        Ok(state)
+    }
+
+    async fn read_without_passwords(&self, declared: &Declaration) -> CommandResult<ClusterState> {
         let mut state = ClusterState::read(self.admin, Some(declared)).await?;
+        if !self.allows_lockout && !self.options.prune.is_empty() && state.acls.is_some() {
+            let settings = lockout::broker_settings(self.admin).await?;
+            if let (caller, false) =
+                lockout::identify_caller(self.admin.client(), &settings).await?
+            {
+                state.caller = caller;
+            }
+        }
         if !self.options.allows_data_loss {
             state.find_dead_letters(self.admin, self.options.prune).await?;
         }
@@ -65,7 +82,7 @@ impl ApplyRun<'_> {
         Ok(())
     }
 
-    /// With `allow.everyone.if.no.acl.found`, the first ACL on a resource closes it to the caller too.
+    /// The check for a lockout cannot foresee this if the caller may not read `allow.everyone.if.no.acl.found`, or if its name is unknown.
     async fn warn_of_hidden(&self, declared: &Declaration) {
         let is_hidden = match ClusterState::read(self.admin, Some(declared)).await {
             Ok(state) => {
@@ -90,7 +107,7 @@ impl ApplyRun<'_> {
         let env = self.admin.client().env();
         let deadline = env.now() + self.time_limit;
         loop {
-            let state = self.read_state(declared).await?;
+            let state = self.read_without_passwords(declared).await?;
             let plan = Plan::new(
                 declared,
                 &state,

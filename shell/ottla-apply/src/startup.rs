@@ -303,14 +303,14 @@ impl StartupApply {
             plan.changes.retain(|step| !matches!(&step.change, Change::CreateAcl(acl) if acl.resource_type == AclResourceType::Cluster));
         }
         if self.pending.is_none() {
-            outcome.notes = plan.notes;
+            outcome.notes = [plan.notes, plan.kept].concat();
         }
         differences.append(&mut plan.errors);
         let is_pending = |step: &PlanStep| {
             self.pending.as_ref().is_none_or(|pending| pending.contains(&identity(step)))
         };
         // Without one of its denials, a set of ACLs would allow too much.
-        let takes_acls = !plan.has_invalid_acl
+        let takes_acls = !plan.has_invalid_denial
             && plan.changes.iter().filter(|step| step.change.is_acl()).all(is_pending);
         let (steps, others): (Vec<_>, Vec<_>) = plan
             .changes

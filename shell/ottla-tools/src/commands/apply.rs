@@ -36,7 +36,7 @@ pub struct Apply {
     /// With --export: leave the schemas out, and do not ask the registry.
     #[arg(long, requires = "export", conflicts_with = "files")]
     no_schemas: bool,
-    /// Also remove the settings, ACLs and quotas that the declared topics, queues and users have beyond the files. It deletes no topic.
+    /// Also remove the settings, ACLs and quotas that the declared topics, queues and users have beyond the files, and set the passwords that are given. It deletes no topic.
     #[arg(long)]
     exact: bool,
     /// Make changes that cost records or move keys, such as a shorter retention, and let --prune delete the topics of applications.
@@ -48,7 +48,7 @@ pub struct Apply {
     /// Delete the topics, ACLs, quotas and users that begin with this prefix and that the files lack, if they have that section.
     #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prune: Vec<String>,
-    /// Also set the passwords of users that exist. A cluster does not tell whether they differ.
+    /// Set the passwords of users that exist, also without --exact, and fail if one is not given.
     #[arg(long)]
     reset_passwords: bool,
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub fn run(flags: &Apply) -> Exit {
         return flags.connection.administer(export, flags);
     }
     let mut declared = files::read(&flags.files);
-    declared.read_bare_headings(flags.exact);
+    declared.read_empty_sections(flags.exact);
     print_lines("warning", &declared.warnings);
     if !declared.errors.is_empty() {
         return exit::report(refuse(&declared.errors));
@@ -73,7 +73,8 @@ pub fn run(flags: &Apply) -> Exit {
 async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> CommandResult {
     let run = flags.to_run(admin);
     let state = run.read_state(declared).await?;
-    let Plan { changes, mut errors, notes, extras, .. } = Plan::new(declared, &state, &run.options);
+    let Plan { changes, mut errors, notes, extras, kept, unproven_changes, .. } =
+        Plan::new(declared, &state, &run.options);
     let mut registry = None;
     let mut schemas = SchemaPlan::default();
     if !declared.subjects.is_empty() {
@@ -90,11 +91,9 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
         lines.iter().map(|line| format!("{}\n", escape_control(line))),
     ));
     print_lines("note", &notes);
+    print_lines("note", &kept);
     print_lines("note: not in the files, and --exact removes it", &extras);
     print_lines("warning", &schemas.warnings);
-    if flags.exact {
-        print_lines("warning", &remaining_rights::of_missing_sections(admin, declared).await?);
-    }
     print_lines("warning", &remaining_rights::of_last_acls(admin, &state, &changes).await?);
     errors.append(&mut schemas.errors);
     let mode = if flags.dry_run { ExecutionMode::DryRun } else { ExecutionMode::Validate };
@@ -107,7 +106,7 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
         validated => errors.extend(validated?),
     }
     if !flags.allow_lockout {
-        errors.extend(lockout::check(admin, &state, &changes).await?);
+        errors.extend(lockout::check(admin, declared, &state, &changes).await?);
     }
     if !flags.allow_data_loss {
         let costly = changes.iter().filter_map(|step| {
@@ -124,7 +123,8 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
         return Err(refuse(&errors));
     }
     let count = format!("{} change{}", lines.len(), if lines.len() == 1 { "" } else { "s" });
-    if lines.is_empty() && flags.exit_code && !flags.prune.is_empty() && !extras.is_empty() {
+    let differs = lines.len() > unproven_changes || !extras.is_empty() || !kept.is_empty();
+    if lines.is_empty() && flags.exit_code && differs {
         output::print("the cluster has settings or rights that the files lack\n");
         return Ok(Exit::Differs);
     } else if lines.is_empty() {
@@ -132,7 +132,7 @@ async fn apply(admin: &Admin<OsEnv>, flags: &Apply, declared: &Declaration) -> C
         return Ok(Exit::Done);
     } else if flags.dry_run {
         output::print(&format!("{count} would be made\n"));
-        return Ok(if flags.exit_code { Exit::Differs } else { Exit::Done });
+        return Ok(if flags.exit_code && differs { Exit::Differs } else { Exit::Done });
     }
     let applying = async {
         if let Some(registry) = &registry {
