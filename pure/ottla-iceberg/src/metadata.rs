@@ -117,7 +117,7 @@ impl TableMetadata {
             "default-sort-order-id": 0,
             "sort-orders": [{"order-id": 0, "fields": []}],
             "properties": {
-                FORMAT_KEY: FORMAT,
+                FORMAT_KEY: if self.properties.settings.masks.is_empty() { FORMAT } else { FORMAT_WITH_MASKS },
                 VERSION_KEY: self.version.to_string(),
                 POSITION_KEY: json!(self.position).to_string(),
                 SETTINGS_KEY: json!(self.properties.settings).to_string(),
@@ -146,12 +146,12 @@ impl TableMetadata {
             None => Err(
                 "belongs to a table that `ottla lake` has not written; choose another place with --to",
             ),
-            Some(FORMAT_1 | FORMAT)
+            Some(FORMAT_1 | FORMAT | FORMAT_WITH_MASKS)
                 if properties[VERSION_KEY].as_str() == Some(&version.to_string()) =>
             {
                 Self::of_json(version, &file).ok_or(DAMAGED)
             }
-            Some(FORMAT_1 | FORMAT) => Err(
+            Some(FORMAT_1 | FORMAT | FORMAT_WITH_MASKS) => Err(
                 "is a change by another program, and only `ottla lake` may write to its table; delete that file to undo the change",
             ),
             Some(_) => Err("has a later format; use a newer release of Ottla"),
@@ -193,6 +193,8 @@ impl TableMetadata {
 
 const FORMAT_KEY: &str = "ottla.lake.format";
 const FORMAT: &str = "2";
+/// A release that knows no masks refuses this format. It would otherwise write the hidden fields.
+const FORMAT_WITH_MASKS: &str = "3";
 const FORMAT_1: &str = "1";
 /// Another engine's commit keeps the properties, so this one then differs from the number in the file's name.
 const VERSION_KEY: &str = "ottla.lake.version";

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::declared::DeclaredColumns;
 use crate::evolution::FieldColumns;
+use crate::masks::{FieldMasks, HashKey, MaskKind, MaskedField};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TableProperties {
@@ -20,6 +21,8 @@ pub struct TableSettings {
     pub drops_json_text: bool,
     /// How long a snapshot lasts after the next one has replaced it, unless that is the default.
     pub snapshot_age_ms: Option<i64>,
+    #[serde(default, skip_serializing_if = "FieldMasks::is_empty")]
+    pub masks: FieldMasks,
 }
 
 /// The settings that a run gives its tables. Where it has none, each table keeps its own.
@@ -28,6 +31,9 @@ pub struct SettingChanges {
     pub columns: Option<DeclaredColumns>,
     pub drops_json_text: Option<bool>,
     pub snapshot_age_ms: Option<i64>,
+    /// These are added to the table's masks.
+    pub masks: Vec<(MaskedField, MaskKind)>,
+    pub hash_key: Option<HashKey>,
 }
 
 /// The table's rows with a `kafka_error`.
@@ -46,10 +52,43 @@ impl TableProperties {
 
 impl SettingChanges {
     pub fn applied_to(&self, stored: &TableSettings) -> TableSettings {
+        let mut masks = stored.masks.clone();
+        self.masks.iter().for_each(|(field, kind)| masks.add(&field.path, *kind));
+        if masks.has_hashes() && masks.key_check.is_none() {
+            masks.key_check = self.hash_key.as_ref().map(HashKey::check);
+        }
         TableSettings {
+            masks,
             columns: self.columns.as_ref().unwrap_or(&stored.columns).clone(),
             drops_json_text: self.drops_json_text.unwrap_or(stored.drops_json_text),
             snapshot_age_ms: self.snapshot_age_ms.or(stored.snapshot_age_ms),
+        }
+    }
+
+    /// The fields that this run hides and the table has not, unless the user has marked them as meant for later records.
+    fn new_masks(&self, stored: &TableSettings) -> Vec<&str> {
+        let new = self.masks.iter().filter(|(field, kind)| {
+            !field.is_for_later && stored.masks.fields.get(&field.path).is_none_or(|old| old < kind)
+        });
+        new.map(|(field, _)| field.path.as_str()).collect()
+    }
+
+    /// # Errors
+    /// If this run cannot add rows to a table with these settings and `rows`, because of its masks.
+    pub fn check_masks(&self, stored: &TableSettings, rows: i64) -> Result<(), String> {
+        let masks = self.applied_to(stored).masks;
+        let key_check = self.hash_key.as_ref().map(HashKey::check);
+        if masks.has_hashes() && (key_check.is_none() || key_check != masks.key_check) {
+            return Err(
+                "its table has hashed fields; give --hash-key-file the key with which it has begun"
+                    .to_owned(),
+            );
+        }
+        match self.new_masks(stored).first() {
+            Some(path) if rows > 0 => Err(format!(
+                "its table has {rows} rows that would keep the field {path}; delete the table and run this again, or write \"{path}?\" to hide it only in later rows"
+            )),
+            _ => Ok(()),
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::data_file::{
 use crate::evolution::SchemaEvolution;
 use crate::json_shredder::{JsonFit, whole_json};
 use crate::leaf::LeafBuffer;
+use crate::masks::{HashKey, MaskTree};
 use crate::parquet_schema;
 use crate::pending::{PendingRecord, PendingRecords};
 use crate::properties::TableProperties;
@@ -22,6 +23,7 @@ pub struct RowEncoder<'a> {
     records: &'a PendingRecords,
     known: &'a KnownSchemas,
     plans: ValuePlans,
+    masks: MaskTree,
     /// The index of the next record.
     next: usize,
     /// The empty buffers of the last file.
@@ -64,14 +66,23 @@ impl<'a> RowEncoder<'a> {
         mut properties: TableProperties,
         table_rows: i64,
         is_named: bool,
+        hash_key: Option<&HashKey>,
     ) -> RowEncoder<'a> {
+        let masks = MaskTree::new(&properties.settings.masks, hash_key);
         let mut evolution = SchemaEvolution {
             schema: current.clone(),
             field_columns: std::mem::take(&mut properties.field_columns),
             notes: Vec::new(),
         };
-        let plans =
-            ValuePlans::new(records, known, &properties, table_rows, is_named, &mut evolution);
+        let plans = ValuePlans::new(
+            records,
+            known,
+            &properties,
+            table_rows,
+            is_named,
+            &masks.value,
+            &mut evolution,
+        );
         let SchemaEvolution { mut schema, field_columns, notes } = evolution;
         schema.schema_id += i32::from(schema != *current);
         records.sort_by_time();
@@ -79,6 +90,7 @@ impl<'a> RowEncoder<'a> {
             records,
             known,
             plans,
+            masks,
             next: 0,
             leaves: None,
             hints: EncodingHints::default(),
@@ -174,11 +186,18 @@ impl<'a> RowEncoder<'a> {
             }
             PlainCells { text: None, bytes: record.key }
         });
+        let key = self.masked_key(key);
         let ValueCells { plain: value, is_shredded, type_name, error } =
-            self.value(record, leaves).unwrap_or_else(|reason| ValueCells {
-                plain: PlainCells { text: None, bytes: record.value },
-                error: Some(reason),
-                ..ValueCells::default()
+            self.value(record, leaves).unwrap_or_else(|reason| match self.masks.value.is_empty() {
+                true => ValueCells {
+                    plain: PlainCells { text: None, bytes: record.value },
+                    error: Some(reason),
+                    ..ValueCells::default()
+                },
+                false => ValueCells {
+                    error: Some(format!("left out, because it may have a hidden field: {reason}")),
+                    ..ValueCells::default()
+                },
             });
         errors.extend(error.map(|reason| format!("value: {reason}")));
         if !is_shredded {
@@ -211,7 +230,7 @@ impl<'a> RowEncoder<'a> {
         push(KafkaLeaf::Value, value.text.as_deref().map(str::as_bytes));
         push(KafkaLeaf::ValueBytes, value.bytes);
         push(KafkaLeaf::Error, error.as_deref().map(str::as_bytes));
-        add_headers(record, leaves);
+        add_headers(record, &self.masks, leaves);
         if let Some(error) = error {
             self.properties.error_rows.count += 1;
             self.first_error.get_or_insert_with(|| {
@@ -231,19 +250,51 @@ impl<'a> RowEncoder<'a> {
         Ok(PlainCells { text, bytes: record.key.filter(|key| may_be_long(key)) })
     }
 
-    /// After an error, the row keeps the value's bytes.
+    /// A key that is a JSON object may have the same fields as the value.
+    fn masked_key(&self, key: PlainCells<'a>) -> PlainCells<'a> {
+        let text = match (self.masks.of_key, key.text.as_deref()) {
+            (Some(kind), text) => {
+                text.map(str::as_bytes).or(key.bytes).and_then(|bytes| self.masks.hide(kind, bytes))
+            }
+            (None, Some(text)) if !self.masks.value.is_empty() && text.starts_with('{') => {
+                match self.masks.mask_json(text) {
+                    Ok(masked) => Some(masked),
+                    Err(_) => return key,
+                }
+            }
+            (None, _) => return key,
+        };
+        PlainCells { text: text.map(Cow::Owned), bytes: None }
+    }
+
+    /// Returns the text itself if the table hides no field.
+    fn masked_json(&self, text: &'a str) -> Result<Cow<'a, str>, String> {
+        match self.masks.value.is_empty() {
+            true => Ok(text.into()),
+            false => self.masks.mask_json(text).map(Cow::Owned),
+        }
+    }
+
+    /// After an error, the row keeps the value's bytes, unless the table hides fields.
     fn value(
         &self,
         record: &PendingRecord<'a>,
         leaves: &mut [LeafBuffer],
     ) -> Result<ValueCells<'_>, String> {
         let Some((framed, schema)) = self.schema_of(record, RecordPart::Value)? else {
-            let plain = PlainCells::of(record.value);
+            let mut plain = PlainCells::of(record.value);
+            if let Some(Cow::Borrowed(text)) = plain.text {
+                plain.text = Some(self.masked_json(text)?);
+            }
             return match (&self.plans.declared, plain) {
-                (Some(plan), PlainCells { text: Some(Cow::Borrowed(text)), .. }) => {
+                (Some(plan), PlainCells { text: Some(text), .. }) => {
                     Ok(self.json_value(plan, text, leaves))
                 }
-                (Some(_), PlainCells { bytes: Some(_), .. }) => Err(NOT_TEXT.to_owned()),
+                (plan, PlainCells { bytes: Some(_), .. })
+                    if plan.is_some() || !self.masks.value.is_empty() =>
+                {
+                    Err(NOT_TEXT.to_owned())
+                }
                 (_, plain) => Ok(ValueCells { plain, ..ValueCells::default() }),
             };
         };
@@ -254,8 +305,11 @@ impl<'a> RowEncoder<'a> {
         if schema.format() == SchemaFormat::Json {
             let text = str::from_utf8(payload).map_err(|_| NOT_TEXT)?.trim_matches(JSON_SPACE);
             let cells = match plan.columns.as_ref().or(self.plans.declared.as_ref()) {
-                Some(plan) => self.json_value(plan, text, leaves),
-                None => ValueCells { plain: PlainCells::text(text), ..ValueCells::default() },
+                Some(plan) => self.json_value(plan, self.masked_json(text)?, leaves),
+                None => ValueCells {
+                    plain: PlainCells::text(self.masked_json(text)?),
+                    ..ValueCells::default()
+                },
             };
             if !cells.is_shredded {
                 whole_json(text)?;
@@ -265,7 +319,7 @@ impl<'a> RowEncoder<'a> {
         let columns = plan.columns.as_ref().expect("only a JSON Schema may have no columns");
         columns
             .as_ref()?
-            .shred(schema, &key.1, payload, leaves)
+            .shred(schema, &key.1, payload, &self.masks, leaves)
             .map_err(|error| error.to_string())?;
         Ok(ValueCells { is_shredded: true, type_name, ..ValueCells::default() })
     }
@@ -273,11 +327,11 @@ impl<'a> RowEncoder<'a> {
     fn json_value(
         &self,
         plan: &PlanOrReason,
-        text: &'a str,
+        text: Cow<'a, str>,
         leaves: &mut [LeafBuffer],
     ) -> ValueCells<'a> {
         let shredded = match plan {
-            Ok(plan) => plan.shred_json(text, leaves),
+            Ok(plan) => plan.shred_json(&text, leaves),
             Err(reason) => Err(reason.clone()),
         };
         let is_shredded = shredded.is_ok();
@@ -312,7 +366,7 @@ impl<'a> PlainCells<'a> {
         }
     }
 
-    fn text(text: &'a str) -> PlainCells<'a> {
+    fn text(text: impl Into<Cow<'a, str>>) -> PlainCells<'a> {
         PlainCells { text: Some(text.into()), bytes: None }
     }
 }
@@ -322,7 +376,7 @@ fn may_be_long(key: &[u8]) -> bool {
     key.len() == size_of::<i64>()
 }
 
-fn add_headers(record: &PendingRecord<'_>, leaves: &mut [LeafBuffer]) {
+fn add_headers(record: &PendingRecord<'_>, masks: &MaskTree, leaves: &mut [LeafBuffer]) {
     const EMPTY_LIST: i16 = 1;
     if record.header_count == 0 {
         leaves[KafkaLeaf::HeaderKey as usize].push_levels(EMPTY_LIST, 0);
@@ -332,6 +386,8 @@ fn add_headers(record: &PendingRecord<'_>, leaves: &mut [LeafBuffer]) {
         let repetition = i16::from(index > 0);
         leaves[KafkaLeaf::HeaderKey as usize]
             .push_bytes(String::from_utf8_lossy(name).as_bytes(), repetition);
+        let hidden = masks.of_headers.map(|kind| value.and_then(|bytes| masks.hide(kind, bytes)));
+        let value = hidden.as_ref().map_or(value, |hash| hash.as_deref().map(str::as_bytes));
         leaves[KafkaLeaf::HeaderValue as usize].push_optional(value, repetition);
     }
 }
@@ -379,6 +435,7 @@ mod tests {
             TableProperties::default(),
             0,
             true,
+            None,
         );
         let mut found = Vec::new();
         for has_dictionary in [true, false] {
@@ -414,6 +471,7 @@ mod tests {
                 TableProperties::default(),
                 0,
                 true,
+                None,
             );
             let (file, _) = encoder.next_file(String::new(), 1).unwrap();
             assert_eq!((file.rows, encoder.properties.error_rows.count), (1, errors));

@@ -7,6 +7,7 @@ use ottla_schema::{
 };
 
 use crate::leaf::{LeafBuffer, NULLS_MAX};
+use crate::masks::{MaskTree, MaskingVisitor};
 use crate::plan::{NodeKind, PlanNode, ShreddingPlan, StructPlan};
 use crate::schema::{DECIMAL_DIGITS, Primitive};
 
@@ -17,6 +18,7 @@ impl ShreddingPlan {
         schema: &ParsedSchema,
         path: &[i32],
         payload: &[u8],
+        masks: &MaskTree,
         leaves: &mut [LeafBuffer],
     ) -> Result<(), PayloadError> {
         let mut shredder = Shredder {
@@ -28,12 +30,19 @@ impl ShreddingPlan {
             json: None,
             nulls: 0,
         };
+        let walk = |shredder: &mut Shredder<'_>| {
+            if masks.value.is_empty() {
+                return schema.walk(path, payload, shredder);
+            }
+            let mut masking = MaskingVisitor::new(shredder, masks, schema.format(), payload.len());
+            schema.walk(path, payload, &mut masking)
+        };
         if self.is_record {
-            return schema.walk(path, payload, &mut shredder);
+            return walk(&mut shredder);
         }
         shredder.visit(ValueStep::BeginObject)?;
         shredder.member("value")?;
-        schema.walk(path, payload, &mut shredder)?;
+        walk(&mut shredder)?;
         shredder.visit(ValueStep::EndObject)
     }
 }

@@ -8,6 +8,9 @@ use ottla_schema::{ParsedSchema, SchemaFormat, TypeTree, ValueType};
 use crate::evolution::SchemaEvolution;
 use crate::fields::ValueFields;
 use crate::json_shredder::whole_json;
+use crate::masks::{
+    HEADERS_PATH, KEY_PATH, MaskNode, fields_have_path, json_has_path, type_has_path,
+};
 use crate::pending::PendingRecords;
 use crate::plan::ShreddingPlan;
 use crate::properties::TableProperties;
@@ -50,6 +53,7 @@ impl ValuePlans {
         properties: &TableProperties,
         table_rows: i64,
         is_named: bool,
+        masks: &MaskNode,
         evolution: &mut SchemaEvolution,
     ) -> ValuePlans {
         let had_only_text = evolution.schema.fields == TableSchema::default().fields;
@@ -74,11 +78,11 @@ impl ValuePlans {
                     let own = value.fields.clone();
                     properties.settings.columns.add_to(&mut value.fields);
                     Some(
-                        place(value, evolution)
+                        place(value, masks, evolution)
                             .inspect(|_| evolution.field_columns.of_json_schemas.extend(&own)),
                     )
                 }
-                fields => Some(fields.and_then(|fields| place(fields, evolution))),
+                fields => Some(fields.and_then(|fields| place(fields, masks, evolution))),
             };
             has_json_schema |= is_json;
             has_json_columns |= is_json && fields.is_some();
@@ -93,10 +97,10 @@ impl ValuePlans {
             is_named
                 || has_json_schema
                 || has_plain_object(records)
-                || has_columns(&declared, evolution)
+                || has_columns(&declared, masks, evolution)
         };
         let declared =
-            (!declared.fields.is_empty() && applies()).then(|| place(declared, evolution));
+            (!declared.fields.is_empty() && applies()).then(|| place(declared, masks, evolution));
         let is_new = |value: &ValueFields| has_new_column(value, &evolution.schema, last_id);
         if table_rows > 0
             && (has_json_columns && had_only_text || declared.iter().flatten().any(is_new))
@@ -116,7 +120,15 @@ impl ValuePlans {
     }
 }
 
-fn place(mut value: ValueFields, evolution: &mut SchemaEvolution) -> Result<ValueFields, String> {
+fn place(
+    mut value: ValueFields,
+    masks: &MaskNode,
+    evolution: &mut SchemaEvolution,
+) -> Result<ValueFields, String> {
+    match value.is_record {
+        true => masks.apply_to_fields(&mut value.fields),
+        false => masks.apply_to_type(&mut value.fields[0].of),
+    }
     evolution.place(&mut value.fields).map(|()| value)
 }
 
@@ -129,9 +141,9 @@ fn has_plain_object(records: &PendingRecords) -> bool {
 }
 
 /// Whether the table already has a column for each field.
-fn has_columns(value: &ValueFields, evolution: &SchemaEvolution) -> bool {
+fn has_columns(value: &ValueFields, masks: &MaskNode, evolution: &SchemaEvolution) -> bool {
     let mut trial = evolution.clone();
-    place(value.clone(), &mut trial).is_ok() && trial.schema == evolution.schema
+    place(value.clone(), masks, &mut trial).is_ok() && trial.schema == evolution.schema
 }
 
 /// Whether one of the placed fields has a column, or a nested one, with an id above `last_id`.
@@ -188,6 +200,30 @@ pub fn only_unknown_schemas<'a>(
     let with_value = all.filter(|record| record.value.is_some());
     let named = with_value.clone().filter(|record| record.framed(RecordPart::Value).is_some());
     (2 * named.count() > with_value.count()).then_some(first)
+}
+
+/// Whether a value or its schema has the field that a mask names. A misspelt name would leave the real field in the table.
+pub fn has_field(records: &PendingRecords, known: &KnownSchemas, path: &str) -> bool {
+    let in_schema = value_schemas(records, known).into_iter().any(|(key, parsed)| {
+        let tree = parsed.type_tree(&key.1).or_else(|| parsed.named_json_types());
+        tree.and_then(|tree| ValueFields::new(&tree).ok()).is_some_and(|value| {
+            match value.is_record {
+                true => fields_have_path(&value.fields, path),
+                false => {
+                    parsed.format() != SchemaFormat::Json
+                        && type_has_path(&value.fields[0].of, path)
+                }
+            }
+        })
+    });
+    let mut values = (0..records.count()).filter_map(|index| {
+        let record = records.get(index);
+        let framed = record.framed(RecordPart::Value);
+        let payload = framed.and_then(|framed| framed.split(SchemaFormat::Json).ok());
+        payload.map(|(_, payload)| payload).or(record.value)
+    });
+    let has_it = |value| serde_json::from_slice(value).is_ok_and(|json| json_has_path(&json, path));
+    [KEY_PATH, HEADERS_PATH].contains(&path) || in_schema || values.any(has_it)
 }
 
 /// The schemas of the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.

@@ -7,11 +7,12 @@ use std::mem::replace;
 use std::time::Duration;
 
 use ottla_env::{Env, MonoTime};
+use ottla_iceberg::masks::MaskedField;
 use ottla_iceberg::properties::TableSettings;
 use ottla_iceberg::rows::RowEncoder;
 use ottla_iceberg::table::TableChange;
 use ottla_iceberg::upkeep::file_rows_max;
-use ottla_iceberg::value_plans::{KnownSchemas, only_unknown_schemas};
+use ottla_iceberg::value_plans::{KnownSchemas, has_field, only_unknown_schemas};
 use ottla_protocol::Str;
 use ottla_schema::ParsedSchema;
 use ottla_schema::framing::RecordPart;
@@ -289,6 +290,28 @@ impl<'a, E: Env> TableWriter<'a, E> {
             || self.lake.env.now().since(self.committed_at) >= self.lake.options.commit_interval
     }
 
+    /// Refuses a run after which the table would have a field that the user believes to be hidden.
+    fn check_masks(&self) -> LakeResult<()> {
+        let topic = self.topic;
+        let changes = &self.lake.options.settings;
+        let stored = &self.table.state.metadata.properties.settings;
+        let rows = self.table.state.rows();
+        let refusal = |reason| LakeError::Refused(format!("cannot copy {topic}: {reason}"));
+        changes.check_masks(stored, rows).map_err(refusal)?;
+        let pending = &self.reader.pending;
+        if rows > 0 || pending.count() == 0 {
+            return Ok(());
+        }
+        let mut named =
+            changes.masks.iter().map(|(field, _)| field).filter(|field| !field.is_for_later);
+        match named.find(|field| !has_field(pending, &self.history.schemas, &field.path)) {
+            Some(MaskedField { path, .. }) => Err(refusal(format!(
+                "its first records have no field {path}; correct the name, or write \"{path}?\" if only some records or topics have it"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the number of new files.
     async fn commit(&mut self) -> LakeResult<usize> {
         let topic = self.topic;
@@ -297,6 +320,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         self.find_schemas().await?;
         self.table.check_current().await?;
         Box::pin(self.check_first_schemas()).await?;
+        self.check_masks()?;
         let mut pending = std::mem::take(&mut self.reader.pending);
         let rows = pending.count();
         let position = self.reader.position.clone();
@@ -319,6 +343,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
             properties,
             self.table.state.rows(),
             self.lake.options.topics.spells(topic) && self.lake.options.settings.columns.is_some(),
+            self.lake.options.settings.hash_key.as_ref(),
         );
         let mut files = Vec::new();
         while !encoder.is_done() {

@@ -82,6 +82,7 @@ impl TestTable {
             properties,
             self.state.rows(),
             self.is_named,
+            Some(&ottla_iceberg::masks::HashKey::new(b"a key of 16 bytes").unwrap()),
         );
         let version = metadata.version + 1;
         let mut files = Vec::new();

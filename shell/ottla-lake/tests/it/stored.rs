@@ -41,6 +41,7 @@ fn a_table_of_format_2_keeps_its_rows_and_its_settings() {
         columns: "n:long".parse().unwrap(),
         drops_json_text: true,
         snapshot_age_ms: Some(2 * 86_400_000),
+        ..TableSettings::default()
     };
     continue_table(FORMAT_2, settings, ErrorRows { count: 1, uncounted_rows: 0 });
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use ottla_admin::schema_file::read_text;
 use ottla_iceberg::declared::DeclaredColumns;
+use ottla_iceberg::masks::{HashKey, MaskKind, MaskedField};
 use ottla_iceberg::properties::SettingChanges;
 use ottla_iceberg::upkeep::KEPT_SNAPSHOTS_MAX;
 use ottla_tools::commands::{ClusterFlags, RegistryFlags};
@@ -49,6 +50,15 @@ pub(crate) struct LakeFlags {
     /// Whether kafka_value keeps a JSON value that fits its columns, as it does at first. The table keeps this choice.
     #[arg(long, value_name = "CHOICE", requires = "topics")]
     json_text: Option<JsonText>,
+    /// Fields to leave out of the table, such as customer.address, or kafka_key. The table keeps them for later runs.
+    #[arg(long, value_name = "FIELD,...", value_delimiter = ',', requires = "topics")]
+    omit: Vec<MaskedField>,
+    /// Fields of which the table gets only a keyed hash, so that queries can still join and count by them.
+    #[arg(long, value_name = "FIELD,...", value_delimiter = ',', requires_all = ["topics", "hash_key_file"])]
+    hash: Vec<MaskedField>,
+    /// A file with the secret key of these hashes. Each run of a table with hashes needs the same key.
+    #[arg(long, value_name = "FILE", requires = "topics")]
+    hash_key_file: Option<PathBuf>,
     /// How long old snapshots stay, for time travel and streaming reads; at first 1h. The table keeps this choice.
     #[arg(long, value_name = "TIME", value_parser = span, requires = "topics")]
     keep_snapshots: Option<Duration>,
@@ -90,7 +100,16 @@ impl LakeFlags {
             DeclaredColumns::of_json_schema(&text)
                 .map_err(|fault| format!("{}: {fault}", path.display()))
         });
+        let hash_key = self.hash_key_file.as_ref().map(|path| {
+            let text = read_text(path).map_err(|failure| failure.text())?;
+            HashKey::new(text.trim().as_bytes())
+                .map_err(|fault| format!("{}: {fault}", path.display()))
+        });
+        let omitted = self.omit.iter().map(|field| (field.clone(), MaskKind::Omit));
+        let hashed = self.hash.iter().map(|field| (field.clone(), MaskKind::Hash));
         Ok(SettingChanges {
+            masks: omitted.chain(hashed).collect(),
+            hash_key: hash_key.transpose()?,
             columns: of_file.transpose()?.or_else(|| self.columns.clone()),
             drops_json_text: self.json_text.map(|choice| choice == JsonText::Drop),
             snapshot_age_ms: self
