@@ -127,6 +127,8 @@ def load(cluster: Nodes, prometheus: str) -> None:
 def check_own(prometheus: str) -> None:
     """A scrape that takes longer than its interval hides its series until the next one, so this waits for the data."""
     alerted = METRIC.findall((PACKAGING / "prometheus/alerts.yml").read_text())
+    # This cluster has no TLS, no backup and no table.
+    alerted = [name for name in alerted if not name.startswith(("ottla_certificate_", "ottla_backup_", "ottla_lake_"))]
     empty = ["the variables of the dashboard"]
 
     def have_data() -> bool:

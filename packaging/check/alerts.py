@@ -39,6 +39,11 @@ FAULTS = [
     ("OttlaQueueGivesUpJobs", CLUSTER, "ottla_queue_given_up_total", "7", "0+1"),
     ("OttlaTooManyProducers", NODE, f"{REPLICAS}produceridcount", "100", "500"),
     ("OttlaLagUnknown", CLUSTER, "ottla_cluster_broker_answered", "1", "_"),
+    ("OttlaMetricsWithheld", CLUSTER, "ottla_metrics_withheld_series", "0", "12"),
+    ("OttlaCertificateExpires", NODE, "ottla_certificate_expiry_timestamp_seconds", "9000000", "90000"),
+    ("OttlaBackupOld", NODE, "ottla_backup_age_seconds", "86000", "99000"),
+    ("OttlaLakeBehind", NODE, "ottla_lake_lag_seconds", "60", "2000"),
+    ("OttlaLakeLostRecords", NODE, "ottla_lake_lost_records_total", "0", "7"),
 ]
 STEADY = {
     (CLUSTER, "up"): "1",

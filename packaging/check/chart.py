@@ -149,11 +149,13 @@ def an_upgrade_turns_on_logins_tls_acls_and_outside_access(trial: Trial) -> None
     trial.refusal("external.type=NodePort", "would let everybody in")
     trial.refusal(f"{SECURED},secureNodes=true", "protocol between nodes cannot change")
     trial.plane.create("secrets", {"metadata": {"name": "users"}, "stringData": {"password": PASSWORD, "node-password": "another"}})
-    trial.issue_certificate("first")
+    context = ssl.create_default_context(cafile=trial.issue_certificate("first"))
     addresses = ",".join(f"{host_of(pod)}:9095" for pod in PODS[:4])
-    trial.upgrade(f"{SECURED},external.type=NodePort,external.addresses={{{addresses}}}")
+    trial.upgrade(f"{SECURED},secureNodes=false,external.type=NodePort,external.addresses={{{addresses}}}")
     trial.expect_all_records()
-    assert [trial.http("/subjects", has_login)[0] for has_login in [False, True]] == [401, 200]
+    assert [trial.http("/subjects", has_login)[0] for has_login in [False, True]] == [403, 403]
+    login = {"Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()}
+    assert [fetch(f"https://{host_of('k-0')}:9443/subjects", headers=one, context=context)[0] for one in [{}, login]] == [401, 200]
     status = [str(trial.binary), "cluster", "status", "-b", f"{host_of('k-0')}:9095", *trial.login]
     assert subprocess.check_output(status, text=True, timeout=60).count(":9095") == 3
     trial.ottla("user set ann", "her-word\n")

@@ -189,3 +189,43 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "No node of {{ $labels.kafka_cluster }} reports the lag of all consumers. Check that the brokers reach each other."
+
+      # The alerts on consumers and queues above are silent while this one fires.
+      - alert: OttlaMetricsWithheld
+        expr: max by (kafka_cluster, job) (ottla_metrics_withheld_series) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The job {{ $labels.job }} gets no series of topics and groups. Give it a login with DESCRIBE on the cluster."
+
+      - alert: OttlaCertificateExpires
+        expr: ottla_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} has less than a week left. Replace its file."
+
+      - alert: OttlaBackupOld
+        expr: min by (kafka_cluster, url) (ottla_backup_age_seconds) > 26 * 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The newest restore point in {{ $labels.url }} is {{ $value | humanizeDuration }} old. Run ottla cluster health."
+
+      - alert: OttlaLakeBehind
+        expr: ottla_lake_lag_seconds > 1800 or ottla_lake_failed > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The table of {{ $labels.topic }} is behind, or has stopped. The log of ottla lake says why."
+
+      # Not increase(), because the first scrape of a process may already have the loss.
+      - alert: OttlaLakeLostRecords
+        expr: >-
+          (ottla_lake_lost_records_total > 0 unless ottla_lake_lost_records_total == ottla_lake_lost_records_total offset 1h)
+          or (ottla_lake_possibly_lost_records_total > 0
+            unless ottla_lake_possibly_lost_records_total == ottla_lake_possibly_lost_records_total offset 1h)
+        for: 0m
+        labels: { severity: critical }
+        annotations:
+          summary: "Records of {{ $labels.topic }} were removed before ottla lake had read them."

@@ -1,5 +1,8 @@
 # Scrapes one cluster of Ottla. Replace the addresses. The names of the jobs and the labels are those that public
 # dashboards for Kafka select by.
+#
+# If the cluster has ACLs, give the first three jobs the login of a user with DESCRIBE on the cluster:
+#   basic_auth: { username: metrics, password_file: metrics-password }
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -55,3 +58,8 @@ scrape_configs:
       - source_labels: [__name__]
         regex: kafka_controller_.*|kafka_server_raft_.*|process_.*|jvm_.*
         action: keep
+
+  # Each `ottla lake --metrics`, if you run any.
+  # - job_name: ottla-lake
+  #   static_configs:
+  #     - targets: ["lake-1:9405"]

@@ -35,9 +35,10 @@ tls:
   # Clients must use TLS. A Secret of the type kubernetes.io/tls, as cert-manager writes it. The certificate needs the
   # names RELEASE, RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc. A renewed one is served without a restart.
   secretName: ""
-# The nodes use the TLS and the logins above among themselves too. They then need the keys `node-password` and `ca.crt`
-# in the Secrets. This cannot change after the installation.
-secureNodes: false
+# With true, the nodes use the TLS and the logins above among themselves too. They then need the keys `node-password` and
+# `ca.crt` in the Secrets. This cannot change after the installation. With ACLs it must be stated, because with false
+# everybody who reaches the ports between nodes may do everything.
+secureNodes:
 # If clients log in and nodes do not, only the release's own pods reach the ports between nodes. It needs a network
 # plugin that enforces policies. Turn it off if you have a policy of your own: this one opens the clients' ports to all.
 networkPolicy: true
@@ -94,7 +95,8 @@ podSecurityContext:
 nodeSelector: {}
 tolerations: []
 
-# Needs the Prometheus operator.
+# Needs the Prometheus operator. With ACLs it logs in as the user metrics, whom the chart creates. The Secret of `auth` then
+# needs the key `metrics-password`.
 serviceMonitor:
   enabled: false
   labels: {}

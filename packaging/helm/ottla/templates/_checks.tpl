@@ -31,6 +31,16 @@
 {{- fail "the authorizer cannot tell nodes from clients while both are User:ANONYMOUS; set auth.secretName, so that clients log in" }}
 {{- end }}
 {{- end }}
+{{- if and (get $plan.settings "authorizer.class.name") $plan.auth (has "CONTROLLER" $plan.anonymous) (not (kindIs "bool" $values.secureNodes)) }}
+{{- fail "with ACLs, state secureNodes. Give a new release secureNodes=true, so that its nodes log in to each other. A running release can only take secureNodes=false: everybody who reaches its ports 9093 and 9094 is then a super user, and only a NetworkPolicy keeps other pods away" }}
+{{- end }}
+{{- if $plan.scrapeLogsIn }}
+{{- with lookup "v1" "Secret" .Release.Namespace $plan.auth }}
+{{- if not (hasKey (.data | default dict) "metrics-password") }}
+{{- fail (printf "with ACLs, the ServiceMonitor logs in; add the key metrics-password to the Secret %s" $plan.auth) }}
+{{- end }}
+{{- end }}
+{{- end }}
 
 {{- if $plan.external }}
 {{- $addresses := dig "external" "addresses" list $values }}

@@ -11,7 +11,7 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 {{- $before := dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace .Release.Name) }}
 {{- $auth := dig "auth" "secretName" "" $values }}
 {{- $tls := dig "tls" "secretName" "" $values }}
-{{- $secureNodes := dig "secureNodes" false $values }}
+{{- $secureNodes := eq (toString $values.secureNodes) "true" }}
 {{- $external := dig "external" "type" "" $values }}
 
 {{- /* Variables win over the file, so the chart cannot know what those about security decide. */}}
@@ -73,6 +73,7 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 {{- if $tls }}
 {{- $_ := set $settings "ssl.keystore.location" "/etc/kafka/tls" }}
 {{- $_ := set $settings "ottla.http.listen" "0.0.0.0:9404,[::]:9404,https://0.0.0.0:9443,https://[::]:9443" }}
+{{- $_ := set $settings "ottla.http.plaintext.login.enable" "false" }}
 {{- if $secureNodes }}
 {{- $_ := set $settings "ssl.truststore.location" "/etc/kafka/tls/ca.crt" }}
 {{- range list "controller" "replication" }}
@@ -87,7 +88,11 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 {{- if dig "auth" "acls" false $values }}
 {{- $_ := set $settings "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
 {{- end }}
-{{- if $values.apply }}{{ $_ := set $settings "ottla.apply.file" "/etc/ottla/apply.yaml" }}{{ end }}
+{{- /* With an authorizer, a scrape gets the series of topics and groups only after a login. */}}
+{{- $hasAuthorizer := or (get $settings "authorizer.class.name") (get $own "authorizer.class.name") }}
+{{- $scrapeLogsIn := not (empty (and $hasAuthorizer $auth (dig "serviceMonitor" "enabled" false $values))) }}
+{{- $files := compact (list (ternary "/etc/ottla/apply.yaml" "" (not (empty $values.apply))) (ternary "/etc/ottla/metrics.yaml" "" $scrapeLogsIn)) }}
+{{- if $files }}{{ $_ := set $settings "ottla.apply.file" (join "," $files) }}{{ end }}
 {{- range $key, $value := $own }}{{ $_ := set $settings $key $value }}{{ end }}
 
 {{- $anonymous := list }}
@@ -116,7 +121,7 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 
 {{- toJson (dict
   "settings" $settings "own" (keys $own | sortAlpha) "auth" $auth "tls" $tls "secureNodes" $secureNodes "external" $external
-  "shared" $shared "between" $between "balances" $balances "anonymous" $anonymous "guardInEnv" $guardInEnv "mapInEnv" $mapInEnv
+  "scrapeLogsIn" $scrapeLogsIn "shared" $shared "between" $between "balances" $balances "anonymous" $anonymous "guardInEnv" $guardInEnv "mapInEnv" $mapInEnv
   "protocols" $protocols "protocolsBefore" $protocolsBefore "wasShared" $wasShared "before" (omit $before "server.properties")) }}
 {{- end }}
 

@@ -114,6 +114,9 @@ spec:
             {{- with $plan.auth }}
             - { name: KAFKA_CLIENT_USERS, value: admin }
             - { name: KAFKA_CLIENT_PASSWORDS, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: password } } }
+            {{- if $plan.scrapeLogsIn }}
+            - { name: PASSWORD_METRICS, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: metrics-password } } }
+            {{- end }}
             {{- if $plan.secureNodes }}
             {{- range list "INTER_BROKER" "CONTROLLER" }}
             - { name: KAFKA_{{ . }}_USER, value: node }

@@ -29,6 +29,9 @@ spec:
     - { name: kafka, port: 9092 }
     - { name: controller, port: 9093 }
     - { name: http, port: 9404 }
+    {{- if $plan.tls }}
+    - { name: metrics-tls, port: 9443 }
+    {{- end }}
 {{- if $plan.external }}
 {{- range until (int .Values.nodes) }}
 {{- $pod := printf "%s-%d" $.Release.Name . }}
@@ -74,6 +77,23 @@ spec:
             matchLabels: {{- include "ottla.labels" . | nindent 14 }}
 {{- end }}
 {{- if .Values.serviceMonitor.enabled }}
+{{- $scrape := dict "port" "http" }}
+{{- if $plan.scrapeLogsIn }}
+{{- $user := dict "name" (printf "%s-metrics" .Release.Name) "key" "username" }}
+{{- $_ := set $scrape "basicAuth" (dict "username" $user "password" (dict "name" $plan.auth "key" "metrics-password")) }}
+{{- if $plan.tls }}
+{{- $ca := dict "secret" (dict "name" $plan.tls "key" "ca.crt") }}
+{{- $tlsConfig := dict "ca" $ca "serverName" (printf "%s.%s.svc" .Release.Name .Release.Namespace) }}
+{{- $scrape = merge (dict "port" "metrics-tls" "scheme" "https" "tlsConfig" $tlsConfig) $scrape }}
+{{- end }}
+---
+# The Prometheus operator reads the name of a user only from a Secret.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $user.name }}
+stringData: { username: metrics }
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -86,13 +106,13 @@ spec:
   {{- $cluster := printf "%s/%s" .Release.Namespace .Release.Name | quote }}
   # Ottla's alerts and dashboard select by the labels job and kafka_cluster.
   endpoints:
-    - port: http
-      path: /metrics
+    - path: /metrics
+      {{- toYaml $scrape | nindent 6 }}
       relabelings:
         - { action: replace, targetLabel: job, replacement: kafka-broker }
         - { action: replace, targetLabel: kafka_cluster, replacement: {{ $cluster }} }
-    - port: http
-      path: /metrics/cluster
+    - path: /metrics/cluster
+      {{- toYaml $scrape | nindent 6 }}
       # All pods are asked, and one that is alive gives the whole cluster.
       params: { once: ["true"] }
       relabelings:

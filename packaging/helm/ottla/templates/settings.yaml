@@ -13,6 +13,13 @@ data:
   {{- with .Values.apply }}
   apply.yaml: {{ toJson . }}
   {{- end }}
+  {{- if $plan.scrapeLogsIn }}
+  metrics.yaml: |
+    users:
+      metrics: {password: {env: PASSWORD_METRICS}}
+    acls:
+      - {user: metrics, allow: describe, cluster: true}
+  {{- end }}
   server.properties: |
     {{- range $key, $value := $plan.settings }}
     {{- /* JSON has the escapes of a properties file. */}}
