@@ -3,7 +3,7 @@
 
 long_parts=(
   install features instructions api oracles fuzz-stable fuzz models crashes damage sim plants planted-tests clients kafka-programs
-  apply kerberos pages keycloak http mirror backup routine overload tier lake chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
+  apply kerberos pages keycloak http mirror backup routine overload tier lake erasure chart suite-librdkafka suite-librdkafka-share suite-kafka-python suite-franz-go faults torture mixed migration
 )
 for version in $(awk '!/^#/ { print $1 }' RELEASES); do long_parts+=("upgrade-$version"); done
 long_parts+=(static-x86_64 static-aarch64 all-features dist)
@@ -114,6 +114,11 @@ long_lake() {
   step needs weed conformance/python/.venv/bin/python conformance/lake/catalog.py "$ottla" --spark "$scratch/$runtime-$version.jar" \
     --old "$("$xtask" released 0.6.0)"
   step env OTTLA_FIRST_SEED="$seed" OTTLA_LAKE_SEEDS=1000 OTTLA_LAKE_COMMITS=10000 cargo test --release --locked -p ottla-lake --test it
+}
+long_erasure() {
+  optimized
+  step from_pip "$target/tools/duckdb" "$(grep '^duckdb==' conformance/python/requirements.txt)"
+  step "$target/tools/duckdb/bin/python" conformance/erasure.py "$ottla"
 }
 long_kerberos() {
   optimized

@@ -14,7 +14,8 @@ Each page in PAGES gets a node and an empty folder. A page is one of docs/guide,
 
 In the output, "…" stands for any text within a line, and alone in its line for any lines. A command that ends with "&" runs
 until the page ends, and the next one waits for its output. "$ NAME=VALUE", also with "export", holds for the rest of the page.
-The ports 9092 and 9404 of localhost stand for the page's node. 9094 and 9192 to 9194 stand for free ones.
+The ports 9092 and 9404 of localhost stand for the page's node. 9094 stands for a free one, and so do those of a cluster:
+9192 to 9194 for its brokers, 9292 to 9294 for its controllers, and 9504 to 9506 for HTTP.
 A link to a page below <http://localhost:9404/console/> must answer at the end.
 """
 
@@ -45,14 +46,14 @@ KAFKAJS = REPOSITORY / "conformance" / "kafkajs"
 PACKAGES = {"schema-commands": REPOSITORY / "conformance" / "schemas"}
 PAGES = """first-application retention queues groups acls logins commands cluster configuration
 backup balance http monitoring production quotas schemas schema-commands scripts secure slow streams tables
-tiered-storage tls upgrades webhooks live-state apply lake reference/acknowledgements reference/retention"""
+tiered-storage tls upgrades webhooks live-state apply lake erasure reference/acknowledgements reference/retention"""
 # The pages that begin with programs of conformance/kafkajs, and must show them as they are.
 PROGRAMS = {"first-application": ["producer.js", "consumer.js"]}
 BLOCK = re.compile(r"^```(\w+) ?([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command goes on in the next line after a backslash, and within quotes.
 COMMAND = re.compile(r"""^\$ ((?:'[^']*'|"[^"]*"|\\\n|.)*)\n((?:(?!\$ ).*\n)*)""", re.MULTILINE)
 ASSIGNMENT = re.compile(r"export .*|\w+=(\$\(.*\)|\S)*")
-PORT = re.compile(r"(localhost:|127\.0\.0\.1:|--port )(9092|9404|9094|919[234])\b")
+PORT = re.compile(r"(localhost:|127\.0\.0\.1:|--port )(9092|9404|9094|9[12]9[234]|950[456])\b")
 CONSOLE_LINK = re.compile(r"<(http://localhost:9404/console/[^>]+)>")
 SECONDS_MAX = 90
 # A page waits much of its time.
@@ -107,6 +108,7 @@ class Terminal:
     def __init__(self, folder: Path, variables: dict[str, str], ports: dict[str, int], ending: contextlib.ExitStack) -> None:
         self.folder, self.variables, self.ports, self.ending = folder, variables, ports, ending
         self.running: dict[str, Running] = {}
+        self.has_own_http_port = False
 
     def with_ports(self, text: str) -> str:
         return PORT.sub(lambda found: f"{found[1]}{self.port(found[2])}", text)
@@ -114,12 +116,13 @@ class Terminal:
     def port(self, written: str) -> int:
         if written not in self.ports:
             first = free_ports_of_a_cluster()
-            self.ports |= {str(9192 + node): first + node for node in range(3)}
+            self.ports |= {str(9192 + kind + node): first + kind + node for kind in (0, 100, 312) for node in range(3)}
         return self.ports[written]
 
     def save(self, language: str, name: str, text: str) -> None:
         file, text = self.folder / name, self.with_ports(text)
         file.write_text(patched(file.read_text(), text) if language == "diff" else text)
+        self.has_own_http_port |= "ottla.http.listen=" in text
 
     def enter_in(self, terminal: str, block: str, marks: list[str]) -> None:
         expected = block.removesuffix("^C\n")
@@ -178,8 +181,8 @@ class Terminal:
     def spawn(self, command: str) -> Running:
         logs = Path(tempfile.mkdtemp(dir=self.folder))
         output, errors = logs / "output", logs / "errors"
-        # The usual HTTP port is left to other tests.
-        variables = self.variables | {"OTTLA_HTTP_LISTEN": "off"}
+        # The usual HTTP port is left to other tests. The variable would also override a port in the page's file.
+        variables = self.variables | ({} if self.has_own_http_port else {"OTTLA_HTTP_LISTEN": "off"})
         # `cluster start` gives its nodes no variables.
         line = ["bash", "-c", command.replace("cluster start", f"cluster start --set ottla.replica.delay.max.ms={DELAY_MAX_MS}")]
         with output.open("w") as out, errors.open("w") as err:
