@@ -291,6 +291,20 @@ impl<E: Env> DataDir<E> {
         changed.into_iter().filter_map(|number| self.inner.registry.by_number(number)).collect()
     }
 
+    /// The logs for which [`PartitionLog::trim`] is due.
+    pub fn logs_to_trim(&self) -> Vec<Arc<PartitionLog<E>>> {
+        let trims = &self.inner.volume.cleaner.trims;
+        let planned = Vec::from_iter(trims.lock().keys().copied());
+        let logs = planned.into_iter().filter_map(|number| {
+            let log = self.inner.registry.by_number(number);
+            if log.is_none() {
+                trims.lock().remove(&number);
+            }
+            log
+        });
+        logs.filter(|log| log.is_trim_due()).collect()
+    }
+
     /// Number of logs, including copies for moves between directories.
     pub fn partitions_count(&self) -> usize {
         self.inner.registry.count()

@@ -4,7 +4,7 @@
 //! Together they are called the *volume*. A partition's *number* identifies its log within the directory. The *checkpoint* is the
 //! file with the state of all logs of a data directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -49,6 +49,8 @@ pub(crate) struct CleanerNotes {
     pub(crate) changed: Mutex<BTreeSet<u64>>,
     /// Numbers of the partitions whose retention waits until the cleaner is done with them.
     pub(crate) expired: Mutex<BTreeSet<u64>>,
+    /// The partitions whose log start offset lies within a segment, by their numbers.
+    pub(crate) trims: Mutex<BTreeMap<u64, crate::partition::PlannedTrim>>,
     /// The cleaner cannot continue with some log until there is another checkpoint.
     pub(crate) is_waiting: AtomicBool,
     /// Whether the directory is closed. The cleaner holds this lock during each step, so a closed directory has no

@@ -179,22 +179,22 @@ impl<E: Env> PartitionLog<E> {
         true
     }
 
-    /// Rolls the active segment if it is damaged, or if it is so old that the cleaner must get its records. A flush calls this
-    /// after its writes.
+    /// Rolls the active segment if it is damaged, has deleted records, or is so old that the cleaner must get its records. A flush
+    /// calls this after its writes.
     pub(super) fn roll_for_cleaner(&self, written: &mut Lazy<Unsynced>) -> Result<(), FlushError> {
         let state = self.state.lock();
         let is_due = is_cleanable(&state) && is_roll_due(&state, self.volume.env.wall_ms());
-        if !is_due && (state.deleted || !self.is_last_damaged(&state)) {
+        let has_deleted = self.is_active_partly_deleted(&state);
+        if !is_due && !has_deleted && (state.deleted || !self.is_last_damaged(&state)) {
             return Ok(());
         }
+        let base_offset = state.offsets.flushed_end;
+        let now_ms = self.volume.env.wall_ms();
         drop(state);
-        self.roll_at_end(written)
-    }
-
-    /// Rolls the active segment, although no batch needs the next one yet.
-    pub(super) fn roll_at_end(&self, written: &mut Lazy<Unsynced>) -> Result<(), FlushError> {
-        let base_offset = self.state.lock().offsets.flushed_end;
-        self.roll(base_offset, self.volume.env.wall_ms(), written)?;
+        self.roll(base_offset, now_ms, written)?;
+        if has_deleted {
+            self.note_expired();
+        }
         // Create the file now, because no write may follow. Its name preserves the log end offset if the folder is later read
         // without a checkpoint.
         let path = self.log_path(base_offset);

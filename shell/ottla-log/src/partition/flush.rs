@@ -138,7 +138,7 @@ impl<E: Env> PartitionLog<E> {
         if is_dirty {
             self.remove_strays(written)?;
         }
-        let bytes = self.roll_if_emptied(end, written)? + self.write_batches(end, written)?;
+        let bytes = self.write_batches(end, written)?;
         if is_dirty {
             self.truncate_file(written)?;
             self.roll_for_cleaner(written)?;

@@ -360,9 +360,10 @@ impl<E: Env> PartitionLog<E> {
             plan(&facts, &bounds, now_ms, &state.config);
         if delete.is_empty() {
             // The last process may have ended before it rolled the log.
-            if self.emptied_end(&state).is_some() {
+            if self.is_active_partly_deleted(&state) {
                 self.request_checkpoint(&mut state);
             }
+            self.plan_trim(&state);
             return Ok(0);
         }
         // The reason for deleting the last of these segments is reported for all of them. Segments that are already below the local
@@ -469,7 +470,8 @@ impl<E: Env> PartitionLog<E> {
             self.note_expired();
         }
         if matches!(why, RemovalReason::DeleteRecords | RemovalReason::LeaderLogStart) {
-            self.request_roll_if_emptied(state);
+            self.request_roll_after_deletion(state);
+            self.plan_trim(state);
         }
         Ok(DeletedRecords { log_start_offset: offset, lsn })
     }

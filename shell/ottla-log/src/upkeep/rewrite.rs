@@ -170,6 +170,21 @@ impl<E: Env> SegmentRewrite<E> {
         self.finish()
     }
 
+    /// Replaces the segment by the batches that `fill` writes, unless it has changed since the caller has seen it as `old`.
+    pub(crate) fn replace(
+        mut self,
+        old: &SegmentRecord,
+        fill: impl FnOnce(&mut SegmentWriter<E>) -> Result<(), RepairError>,
+    ) -> Result<(), RepairError> {
+        let log = Arc::clone(&self.log);
+        let Some(_open) = log.keep_open() else { return Err(RepairError::Outdated) };
+        if self.old[0].0 != *old {
+            return Err(RepairError::Outdated);
+        }
+        fill(self.writer()?)?;
+        self.finish()
+    }
+
     fn writer(&mut self) -> Result<&mut SegmentWriter<E>, RepairError> {
         let old = self.old[0].0;
         let writer = match self.writer.take() {

@@ -39,8 +39,13 @@ fn open(env: &SimEnv, flush: FlushMode) -> DataDir<SimEnv> {
     DataDir::open(env.clone(), DataDirOptions { flush, ..small(Path::new("/data")) }).unwrap().0
 }
 
-async fn append(dir: &DataDir<SimEnv>, log: &Arc<PartitionLog<SimEnv>>, value: &[u8]) {
-    let now_ms = dir.env().wall_ms();
+async fn append(
+    env: &SimEnv,
+    dir: &DataDir<SimEnv>,
+    log: &Arc<PartitionLog<SimEnv>>,
+    value: &[u8],
+) {
+    let now_ms = env.wall_ms();
     let appended = loop {
         match log.append(batch(&[value], now_ms), &AppendOptions::client(0, now_ms)) {
             Ok(appended) => break appended,
@@ -52,12 +57,12 @@ async fn append(dir: &DataDir<SimEnv>, log: &Arc<PartitionLog<SimEnv>>, value: &
 }
 
 /// Fills several files of the write-ahead log with the marker.
-async fn fill(dir: &DataDir<SimEnv>) -> Arc<PartitionLog<SimEnv>> {
+async fn fill(env: &SimEnv, dir: &DataDir<SimEnv>) -> Arc<PartitionLog<SimEnv>> {
     let log = dir.create_partition(&id("people", 1, 0), LogConfig::default()).unwrap();
     for _ in 0..60 {
-        append(dir, &log, &MARKER.repeat(100)).await;
+        append(env, dir, &log, &MARKER.repeat(100)).await;
     }
-    assert!(!holders(dir.env()).is_empty());
+    assert!(!holders(env).is_empty());
     log
 }
 
@@ -74,11 +79,11 @@ fn a_deleted_topic_leaves_the_files_at_any_load() {
             sim.block_on(async move {
                 let dir = open(&env, flush);
                 let other = dir.create_partition(&id("other", 1, 0), LogConfig::default()).unwrap();
-                fill(&dir).await;
+                fill(&env, &dir).await;
                 delete(&dir);
                 let count = 600_000 / pause_ms;
                 for number in 0..count {
-                    append(&dir, &other, &vec![1; 100 + number as usize * 997 % 9_000]).await;
+                    append(&env, &dir, &other, &vec![1; 100 + number as usize * 997 % 9_000]).await;
                     env.sleep(Duration::from_millis(pause_ms)).await;
                 }
                 assert_eq!(holders(&env), [""; 0].map(PathBuf::from), "{flush:?}, {pause_ms} ms");
@@ -89,22 +94,27 @@ fn a_deleted_topic_leaves_the_files_at_any_load() {
 }
 
 #[test]
-fn an_emptied_log_loses_its_segment_although_records_follow_and_then_rests() {
+fn deleted_records_leave_their_segment_although_records_follow_and_then_rests() {
     for is_flushed in [false, true] {
         let sim = Sim::new(7);
         let env = sim.node("n");
         sim.block_on(async move {
             let dir = open(&env, FlushMode::Wal);
-            let log = fill(&dir).await;
+            let log = fill(&env, &dir).await;
+            env.sleep(Duration::from_secs(if is_flushed { 30 } else { 0 })).await;
+            append(&env, &dir, &log, b"later").await;
             env.sleep(Duration::from_secs(if is_flushed { 30 } else { 0 })).await;
             log.delete_records_before(60).unwrap();
-            append(&dir, &log, b"later").await;
-            env.sleep(TEN_MINUTES).await;
+            for _ in 0..40 {
+                env.sleep(Duration::from_secs(15)).await;
+                dir.logs_to_trim().iter().for_each(|log| log.trim().unwrap());
+            }
             assert_eq!(holders(&env), [""; 0].map(PathBuf::from));
+            assert!(dir.logs_to_trim().is_empty());
             let at_rest = files(&env, Path::new("/data"));
             env.sleep(TEN_MINUTES).await;
             assert_eq!(files(&env, Path::new("/data")), at_rest);
-            dir.close().await.unwrap();
+            dir.close().await;
             let offsets =
                 open(&env, FlushMode::Wal).partition(log.id().topic_id, 0).unwrap().offsets();
             assert_eq!((offsets.local_log_start_offset.get(), offsets.log_end), (60, 61));
@@ -118,10 +128,10 @@ fn a_clean_shutdown_completes_the_erasure() {
     let env = sim.node("n");
     sim.block_on(async move {
         let dir = open(&env, FlushMode::Wal);
-        fill(&dir).await;
+        fill(&env, &dir).await;
         delete(&dir);
         env.sleep(Duration::from_secs(10)).await;
-        dir.close().await.unwrap();
+        dir.close().await;
         assert_eq!(holders(&env), [""; 0].map(PathBuf::from));
     });
 }
@@ -133,7 +143,7 @@ fn a_set_aside_log_goes_with_its_topic_unless_it_may_be_a_rescue() {
         let env = sim.node("n");
         sim.block_on(async move {
             let dir = open(&env, FlushMode::Wal);
-            let topic_id = fill(&dir).await.id().topic_id;
+            let topic_id = fill(&env, &dir).await.id().topic_id;
             dir.set_aside(topic_id, 0, reason).unwrap();
             dir.note_deleted_topic(id("people", 2, 0).topic_id);
             env.sleep(TEN_MINUTES).await;

@@ -75,6 +75,7 @@ pub fn start_cleaner<E: Env>(handles: &ReplicaHandles<E>) -> Option<Task> {
                 lanes.0.push(cleaner.handles.env.spawn_lasting("cleaning", lane));
             }
             cleaner.handles.env.sleep(cleaner.backoff()).await;
+            cleaner.trim_logs().await;
         }
     };
     Some(env.spawn_lasting("cleaner", work))
@@ -87,6 +88,20 @@ impl<E: Env> Cleaner<E> {
 
     fn backoff(&self) -> Duration {
         milliseconds(self.handles.config.get().log.cleaner_backoff_ms).max(PAUSE_MIN)
+    }
+
+    /// Removes the bytes of deleted records from the segments in which logs start.
+    async fn trim_logs(&self) {
+        let due = Vec::from_iter(self.handles.data_dirs.iter().flat_map(|dir| dir.logs_to_trim()));
+        for log in due {
+            let own = Arc::clone(&log);
+            if let Ok(Err(error)) = self.handles.env.run_blocking(move || own.trim()).await {
+                tracing::warn!(
+                    partition = %log.id(), %error,
+                    "cannot remove deleted records from a segment; retries in five minutes"
+                );
+            }
+        }
     }
 
     /// Cleans one log after the other. Runs until it is aborted.

@@ -301,6 +301,10 @@ async fn walk(cluster: &Cluster, cell: Cell) -> CellOutcome {
     if trial.leader().await != Some(0) {
         trial.admin().elect_leaders(Election::Preferred, None).await.unwrap();
     }
+    // A shutdown during the erasure that follows a start would leave no file of the write-ahead log.
+    if cell.file == DamagedFile::WriteAheadLog && cell.moment == Moment::Stopped {
+        cluster.client.sleep(Duration::from_secs(90)).await;
+    }
     trial.write(5).await;
     // Let the scrubber run, which moves the new records into segments. Skip that if the write-ahead log is to be damaged.
     if cell.file != DamagedFile::WriteAheadLog {

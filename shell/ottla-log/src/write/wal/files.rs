@@ -267,7 +267,10 @@ impl<D: Disk> WalFiles<D> {
             current.zeroes = Zeroes::Replaced;
         }
         self.free.push(FreeFile { path, bytes, oldest_lsn: NO_ENTRIES });
-        self.grow(bytes);
+        // An erasure says nothing about the load.
+        if !self.awaits_spare {
+            self.grow(bytes);
+        }
     }
 
     /// Raises the size of the next file, after a file of `bytes` was created.
