@@ -1,16 +1,18 @@
 //! The fields that a table leaves out, or keeps only as a keyed hash, so that it need not hold personal data.
 //!
-//! A path such as `customer.address` names a member of nested objects or maps. Lists on the way are passed through, and case is
-//! ignored, so that a mask rather takes too much than too little.
+//! A path such as `customer.address` names a member of nested objects or maps. Lists on the way are passed through, and so is
+//! JSON within a string. A member's name may have dots itself, and case is ignored. So a mask rather takes too much than too little.
 
 mod json;
+mod renames;
 mod walk;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use ottla_schema::{JsonStyle, JsonVisitor, ParsedSchema};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
@@ -26,6 +28,9 @@ pub struct FieldMasks {
     pub fields: BTreeMap<String, MaskKind>,
     /// Identifies the key of the hashes. Those of two keys would not match, so the table takes only one.
     pub key_check: Option<String>,
+    /// The names that the masked fields of Protobuf have had, by `MESSAGE=NUMBER`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub names: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// A later variant hides more.
@@ -87,8 +92,9 @@ impl FromStr for MaskedField {
 
     fn from_str(text: &str) -> Result<MaskedField, String> {
         let text = text.trim();
-        let path = text.trim_end_matches('?').replace("[]", "").to_ascii_lowercase();
-        if path.split('.').any(str::is_empty) || path.contains(['*', '{', '"']) {
+        let path =
+            text.trim_end_matches('?').replace("[]", "").replace('"', "").to_ascii_lowercase();
+        if path.split('.').any(str::is_empty) || path.contains(['*', '{']) {
             return Err("name a field such as email or customer.address".to_owned());
         }
         Ok(MaskedField { path, is_for_later: text.ends_with('?') })
@@ -157,7 +163,13 @@ impl MaskNode {
     }
 
     fn member(&self, name: &str) -> Option<&MaskNode> {
-        self.members.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, node)| node)
+        name.split('.').try_fold(self, |node, part| match node.kind {
+            Some(_) => Some(node),
+            None => {
+                let mut members = node.members.iter();
+                members.find(|(own, _)| own.eq_ignore_ascii_case(part)).map(|(_, inner)| inner)
+            }
+        })
     }
 
     /// Removes the fields that are left out, and makes text of those that are hashed.
@@ -188,28 +200,64 @@ impl MaskNode {
     }
 }
 
-/// Whether a value of this type can have a field with this path.
+/// Whether this type declares a field with this path.
 pub(crate) fn type_has_path(of: &FieldType, path: &str) -> bool {
     match of {
         FieldType::Struct(fields) => fields_have_path(fields, path),
         FieldType::List(element) => type_has_path(element, path),
-        FieldType::Map(_) | FieldType::Json => true,
         _ => false,
     }
 }
 
+/// Whether a mask with this path would hide a part of a value of Avro or Protobuf.
+pub(crate) fn value_has_path(
+    schema: &ParsedSchema,
+    (message, payload): (&[i32], &[u8]),
+    path: &str,
+) -> bool {
+    let masked = |path: &str| {
+        let fields = [(path.to_owned(), MaskKind::Omit)].into();
+        let tree = MaskTree::new(&FieldMasks { fields, ..FieldMasks::default() }, None);
+        let mut json = JsonVisitor::new(schema.format(), JsonStyle::Plain, payload.len());
+        let mut masking = MaskingVisitor::new(&mut json, &tree, schema.format(), payload.len());
+        schema.walk(message, payload, &mut masking).ok()?;
+        Some(json.json.text)
+    };
+    // The second mask passes the same way, and ends at a name that no field has.
+    masked(path).is_some_and(|text| Some(text) != masked(&format!("{path}\0")))
+}
+
 pub(crate) fn fields_have_path(fields: &[ValueField], path: &str) -> bool {
-    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
-    let mut named = fields.iter().filter(|field| field.name.eq_ignore_ascii_case(name));
-    named.any(|field| rest.is_empty() || type_has_path(&field.of, rest))
+    fields.iter().any(|field| {
+        path_within(&field.name, path)
+            .is_some_and(|rest| rest.is_empty() || type_has_path(&field.of, rest))
+    })
 }
 
 pub(crate) fn json_has_path(json: &serde_json::Value, path: &str) -> bool {
-    if let Some(items) = json.as_array() {
-        return items.iter().any(|item| json_has_path(item, path));
+    use serde_json::Value;
+    match json {
+        Value::Array(items) => items.iter().any(|item| json_has_path(item, path)),
+        Value::Object(members) => members.iter().any(|(name, inner)| {
+            path_within(name, path)
+                .is_some_and(|rest| rest.is_empty() || json_has_path(inner, rest))
+        }),
+        Value::String(text) => {
+            serde_json::from_str(text).is_ok_and(|inner| json_has_path(&inner, path))
+        }
+        _ => false,
     }
-    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
-    let mut named =
-        json.as_object().into_iter().flatten().filter(|(own, _)| own.eq_ignore_ascii_case(name));
-    named.any(|(_, inner)| rest.is_empty() || json_has_path(inner, rest))
+}
+
+/// The rest of a path that leads through the member `name`. It is empty if the path names that member, or a start of its name.
+fn path_within<'a>(name: &str, path: &'a str) -> Option<&'a str> {
+    let mut rest = path;
+    for part in name.split('.') {
+        let (first, after) = rest.split_once('.').unwrap_or((rest, ""));
+        if !rest.is_empty() && !first.eq_ignore_ascii_case(part) {
+            return None;
+        }
+        rest = after;
+    }
+    Some(rest)
 }

@@ -78,11 +78,14 @@ impl SettingChanges {
     pub fn check_masks(&self, stored: &TableSettings, rows: i64) -> Result<(), String> {
         let masks = self.applied_to(stored).masks;
         let key_check = self.hash_key.as_ref().map(HashKey::check);
-        if masks.has_hashes() && (key_check.is_none() || key_check != masks.key_check) {
+        if masks.has_hashes() && key_check.is_none() {
             return Err(
                 "its table has hashed fields; give --hash-key-file the key with which it has begun"
                     .to_owned(),
             );
+        }
+        if masks.has_hashes() && key_check != masks.key_check {
+            return Err("its table has hashes of another key than that of --hash-key-file; give the key with which it has begun".to_owned());
         }
         match self.new_masks(stored).first() {
             Some(path) if rows > 0 => Err(format!(

@@ -12,12 +12,12 @@ use crate::data_file::{
 use crate::evolution::SchemaEvolution;
 use crate::json_shredder::{JsonFit, whole_json};
 use crate::leaf::LeafBuffer;
-use crate::masks::{HashKey, MaskTree};
+use crate::masks::{HashKey, MaskKind, MaskTree};
 use crate::parquet_schema;
 use crate::pending::{PendingRecord, PendingRecords};
 use crate::properties::TableProperties;
 use crate::schema::{KAFKA_LEAVES, KafkaLeaf, TIMESTAMPS_MS, TableSchema};
-use crate::value_plans::{KnownSchemas, PlanOrReason, ValuePlans};
+use crate::value_plans::{KnownSchemas, PlanOrReason, ValuePlans, declared_fields};
 
 pub struct RowEncoder<'a> {
     records: &'a PendingRecords,
@@ -68,6 +68,9 @@ impl<'a> RowEncoder<'a> {
         is_named: bool,
         hash_key: Option<&HashKey>,
     ) -> RowEncoder<'a> {
+        if !properties.settings.masks.is_empty() {
+            properties.settings.masks.follow_renames(&declared_fields(records, known));
+        }
         let masks = MaskTree::new(&properties.settings.masks, hash_key);
         let mut evolution = SchemaEvolution {
             schema: current.clone(),
@@ -186,7 +189,10 @@ impl<'a> RowEncoder<'a> {
             }
             PlainCells { text: None, bytes: record.key }
         });
-        let key = self.masked_key(key);
+        let key = self.masked_key(key).unwrap_or_else(|reason| {
+            errors.push(format!("key: left out, because it may have a hidden field: {reason}"));
+            PlainCells::default()
+        });
         let ValueCells { plain: value, is_shredded, type_name, error } =
             self.value(record, leaves).unwrap_or_else(|reason| match self.masks.value.is_empty() {
                 true => ValueCells {
@@ -251,20 +257,25 @@ impl<'a> RowEncoder<'a> {
     }
 
     /// A key that is a JSON object may have the same fields as the value.
-    fn masked_key(&self, key: PlainCells<'a>) -> PlainCells<'a> {
-        let text = match (self.masks.of_key, key.text.as_deref()) {
+    fn masked_key(&self, key: PlainCells<'a>) -> Result<PlainCells<'a>, String> {
+        let text = match (self.masks.of_key, &key.text) {
+            // A decoded key is JSON, and a string must get the same hash as in a value.
+            (Some(MaskKind::Hash), Some(Cow::Owned(json))) => self.masks.hash_json(json),
             (Some(kind), text) => {
-                text.map(str::as_bytes).or(key.bytes).and_then(|bytes| self.masks.hide(kind, bytes))
+                let bytes = text.as_deref().map(str::as_bytes).or(key.bytes);
+                bytes.and_then(|bytes| self.masks.hide(kind, bytes))
             }
-            (None, Some(text)) if !self.masks.value.is_empty() && text.starts_with('{') => {
-                match self.masks.mask_json(text) {
-                    Ok(masked) => Some(masked),
-                    Err(_) => return key,
-                }
+            (None, _) if self.masks.value.is_empty() => return Ok(key),
+            (None, Some(text)) => match self.masks.mask_text(&self.masks.value, text)? {
+                None => return Ok(key),
+                masked => masked,
+            },
+            (None, None) if key.bytes.is_some_and(may_have_schema) => {
+                return Err(NOT_TEXT.to_owned());
             }
-            (None, _) => return key,
+            (None, None) => return Ok(key),
         };
-        PlainCells { text: text.map(Cow::Owned), bytes: None }
+        Ok(PlainCells { text: text.map(Cow::Owned), bytes: None })
     }
 
     /// Returns the text itself if the table hides no field.
@@ -374,6 +385,11 @@ impl<'a> PlainCells<'a> {
 /// A Java long looks as if it named a schema. So such a key always keeps its bytes, and it is no error if it does not decode.
 fn may_be_long(key: &[u8]) -> bool {
     key.len() == size_of::<i64>()
+}
+
+/// Whether a key begins like one with a schema, and is too long to be a number.
+fn may_have_schema(key: &[u8]) -> bool {
+    key.len() > size_of::<i64>() && key[0] == 0
 }
 
 fn add_headers(record: &PendingRecord<'_>, masks: &MaskTree, leaves: &mut [LeafBuffer]) {

@@ -10,6 +10,7 @@ use crate::fields::ValueFields;
 use crate::json_shredder::whole_json;
 use crate::masks::{
     HEADERS_PATH, KEY_PATH, MaskNode, fields_have_path, json_has_path, type_has_path,
+    value_has_path,
 };
 use crate::pending::PendingRecords;
 use crate::plan::ShreddingPlan;
@@ -204,26 +205,35 @@ pub fn only_unknown_schemas<'a>(
 
 /// Whether a value or its schema has the field that a mask names. A misspelt name would leave the real field in the table.
 pub fn has_field(records: &PendingRecords, known: &KnownSchemas, path: &str) -> bool {
-    let in_schema = value_schemas(records, known).into_iter().any(|(key, parsed)| {
-        let tree = parsed.type_tree(&key.1).or_else(|| parsed.named_json_types());
-        tree.and_then(|tree| ValueFields::new(&tree).ok()).is_some_and(|value| {
-            match value.is_record {
-                true => fields_have_path(&value.fields, path),
-                false => {
-                    parsed.format() != SchemaFormat::Json
-                        && type_has_path(&value.fields[0].of, path)
-                }
-            }
-        })
+    let in_schema = declared_fields(records, known).iter().any(|value| match value.is_record {
+        true => fields_have_path(&value.fields, path),
+        false => type_has_path(&value.fields[0].of, path),
     });
-    let mut values = (0..records.count()).filter_map(|index| {
+    let in_record = |index| {
         let record = records.get(index);
         let framed = record.framed(RecordPart::Value);
-        let payload = framed.and_then(|framed| framed.split(SchemaFormat::Json).ok());
-        payload.map(|(_, payload)| payload).or(record.value)
-    });
-    let has_it = |value| serde_json::from_slice(value).is_ok_and(|json| json_has_path(&json, path));
-    [KEY_PATH, HEADERS_PATH].contains(&path) || in_schema || values.any(has_it)
+        let schema = framed.and_then(|framed| known.get(&(RecordPart::Value, framed.identifier)));
+        let format = schema.and_then(|schema| schema.as_ref().ok()).map(ParsedSchema::format);
+        let split =
+            framed.and_then(|framed| framed.split(format.unwrap_or(SchemaFormat::Json)).ok());
+        match (schema, split) {
+            (Some(Ok(schema)), Some((message, payload))) if format != Some(SchemaFormat::Json) => {
+                value_has_path(schema, (&message, payload), path)
+            }
+            (_, split) => split.map(|(_, payload)| payload).or(record.value).is_some_and(|value| {
+                serde_json::from_slice(value).is_ok_and(|json| json_has_path(&json, path))
+            }),
+        }
+    };
+    [KEY_PATH, HEADERS_PATH].contains(&path) || in_schema || (0..records.count()).any(in_record)
+}
+
+/// The fields of each schema that the values name.
+pub(crate) fn declared_fields(records: &PendingRecords, known: &KnownSchemas) -> Vec<ValueFields> {
+    let trees = value_schemas(records, known)
+        .into_iter()
+        .filter_map(|(key, parsed)| parsed.type_tree(&key.1).or_else(|| parsed.named_json_types()));
+    trees.filter_map(|tree| ValueFields::new(&tree).ok()).collect()
 }
 
 /// The schemas of the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.

@@ -130,6 +130,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         self.history.has_applied_settings = self.table.version() > 0
             && self.settings() == self.table.state.metadata.properties.settings;
         self.report();
+        self.check_masks()?;
         self.check_hint().await?;
         // This needs no topic, which may be gone. Two writers with different paths to one table must not take turns at it.
         if self.table.has_moved() && !self.history.was_overtaken {
@@ -292,12 +293,10 @@ impl<'a, E: Env> TableWriter<'a, E> {
 
     /// Refuses a run after which the table would have a field that the user believes to be hidden.
     fn check_masks(&self) -> LakeResult<()> {
-        let topic = self.topic;
         let changes = &self.lake.options.settings;
         let stored = &self.table.state.metadata.properties.settings;
         let rows = self.table.state.rows();
-        let refusal = |reason| LakeError::Refused(format!("cannot copy {topic}: {reason}"));
-        changes.check_masks(stored, rows).map_err(refusal)?;
+        changes.check_masks(stored, rows).map_err(LakeError::Refused)?;
         let pending = &self.reader.pending;
         if rows > 0 || pending.count() == 0 {
             return Ok(());
@@ -305,7 +304,7 @@ impl<'a, E: Env> TableWriter<'a, E> {
         let mut named =
             changes.masks.iter().map(|(field, _)| field).filter(|field| !field.is_for_later);
         match named.find(|field| !has_field(pending, &self.history.schemas, &field.path)) {
-            Some(MaskedField { path, .. }) => Err(refusal(format!(
+            Some(MaskedField { path, .. }) => Err(LakeError::Refused(format!(
                 "its first records have no field {path}; correct the name, or write \"{path}?\" if only some records or topics have it"
             ))),
             None => Ok(()),

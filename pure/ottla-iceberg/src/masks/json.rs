@@ -25,10 +25,20 @@ impl MaskTree {
     }
 
     /// The hash of a string is that of its content, so that it equals that of the same field in Avro, or of a record's key.
-    pub(super) fn hash_json(&self, json: &str) -> Option<String> {
+    pub(crate) fn hash_json(&self, json: &str) -> Option<String> {
         let content = serde_json::from_str::<String>(json).ok();
         let hash = self.hide(MaskKind::Hash, content.as_deref().unwrap_or(json).as_bytes());
         hash.filter(|_| json != "null")
+    }
+
+    /// Masks the JSON within a string, as an outbox or a database's column of JSON has it. Returns `None` for any other text.
+    pub(crate) fn mask_text(&self, node: &MaskNode, text: &str) -> Result<Option<String>, String> {
+        if node.is_empty() || !text.trim_start().starts_with(['{', '[']) {
+            return Ok(None);
+        }
+        let mut out = String::with_capacity(text.len());
+        self.write_masked(node, whole_json(text.trim())?, DEPTH_MAX, &mut out)?;
+        Ok(Some(out))
     }
 
     fn write_masked(
@@ -68,6 +78,10 @@ impl MaskTree {
                 }
             }
             out.push('}');
+        } else if let Ok(text) = serde_json::from_str::<String>(json)
+            && let Some(masked) = self.mask_text(node, &text)?
+        {
+            out.push_str(&serde_json::Value::String(masked).to_string());
         } else {
             out.push_str(json);
         }

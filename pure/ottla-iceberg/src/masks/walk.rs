@@ -13,11 +13,14 @@ pub(crate) struct MaskingVisitor<'a, V> {
     format: SchemaFormat,
     payload_bytes: usize,
     /// The masks within each open object or list, and whether it is a list.
-    open: Vec<(Option<&'a MaskNode>, bool)>,
+    open: Vec<(ValueMasks<'a>, bool)>,
     /// The masks within the next value.
-    next: Option<&'a MaskNode>,
+    next: ValueMasks<'a>,
     hidden: Option<HiddenValue>,
 }
+
+/// A path may leave out the name of a union's branch, or have it as the table shows it. These are the masks of each way.
+type ValueMasks<'a> = [Option<&'a MaskNode>; 2];
 
 /// A masked value that has begun.
 struct HiddenValue {
@@ -33,7 +36,7 @@ impl<'a, V: ValueVisitor> MaskingVisitor<'a, V> {
         format: SchemaFormat,
         payload_bytes: usize,
     ) -> Self {
-        let next = Some(&tree.value);
+        let next = [Some(&tree.value), None];
         MaskingVisitor { inner, tree, format, payload_bytes, open: Vec::new(), next, hidden: None }
     }
 
@@ -84,8 +87,9 @@ impl<V: ValueVisitor> ValueVisitor for MaskingVisitor<'_, V> {
                 self.end_value();
             }
             ValueStep::Member { name, .. } => {
-                self.next = self.open.last().and_then(|(node, _)| (*node)?.member(name));
-                match self.next.and_then(|node| node.kind) {
+                let outer = self.open.last().map_or([None; 2], |(nodes, _)| *nodes);
+                self.next = outer.map(|node| node?.member(name));
+                match self.next.iter().flatten().filter_map(|node| node.kind).max() {
                     Some(MaskKind::Omit) => {
                         self.hidden = Some(HiddenValue { depth: 0, json: None });
                         return Ok(());
@@ -97,6 +101,17 @@ impl<V: ValueVisitor> ValueVisitor for MaskingVisitor<'_, V> {
                     }
                     None => {}
                 }
+            }
+            ValueStep::Scalar(ScalarValue::Text(text)) => {
+                if let Some(node) = self.next[0].or(self.next[1])
+                    && let Some(masked) =
+                        self.tree.mask_text(node, text).map_err(PayloadError::new)?
+                {
+                    return self.inner.visit(ValueStep::Scalar(ScalarValue::Text(&masked)));
+                }
+            }
+            ValueStep::BeginBranch { label, is_optional: false } => {
+                self.next[1] = self.next[0].and_then(|node| node.member(label)).or(self.next[1]);
             }
             ValueStep::Scalar(_) | ValueStep::BeginBranch { .. } | ValueStep::EndBranch { .. } => {}
         }

@@ -5,4 +5,5 @@
 mod declared;
 mod fields;
 mod json;
+mod masks;
 mod table;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_env::Env;
+use ottla_iceberg::masks::{HashKey, MaskKind};
 use ottla_iceberg::properties::SettingChanges;
 use ottla_lake::{LakeOptions, SchemaAnswer, SchemaSource};
 use ottla_schema::framing::{RecordPart, SchemaIdentifier};
@@ -31,6 +32,28 @@ fn a_later_run_keeps_the_columns_and_knows_the_rows_with_an_error() {
                 .unwrap()
                 .starts_with("1 of the 2 rows of t are not fully decoded")
         );
+    });
+}
+
+#[test]
+fn a_run_is_refused_if_a_hidden_field_would_stay_or_its_hashes_would_not_match() {
+    run(1, 1, async |world, store| {
+        let failure = async |hashed: &[&str], key: Option<&str>| {
+            let settings = SettingChanges {
+                masks: hashed.iter().map(|path| (path.parse().unwrap(), MaskKind::Hash)).collect(),
+                hash_key: key.map(|key| HashKey::new(key.repeat(16).as_bytes()).unwrap()),
+                ..SettingChanges::default()
+            };
+            let lake = world.lake(&store, LakeOptions { settings, ..options(true) });
+            outcome(&lake).await.failure.map(|failure| failure.to_string()).unwrap_or_default()
+        };
+        world.send(0, 0, Some(br#"{"email": "a", "phone": 1}"#)).await;
+        assert!(failure(&["emial"], Some("k")).await.contains("no field emial"));
+        assert_eq!(failure(&["email"], Some("k")).await, "");
+        assert!(failure(&[], None).await.contains("give --hash-key-file"));
+        assert!(failure(&[], Some("x")).await.contains("another key"));
+        assert!(failure(&["phone"], Some("k")).await.contains("would keep the field phone"));
+        assert_eq!(failure(&["phone?"], Some("k")).await, "");
     });
 }
 
