@@ -31,6 +31,8 @@ pub struct ClusterState {
     /// `None` if the cluster has no authorizer.
     pub(crate) acls: Option<BTreeSet<AclBinding>>,
     pub(crate) quotas: BTreeMap<QuotaHolder, BTreeMap<Str, f64>>,
+    /// The files set no quota, and the caller may not see or remove those of the cluster.
+    pub(crate) has_closed_quotas: bool,
     pub(crate) users: BTreeMap<Str, UserListing>,
     /// The users whose passwords the files give. It is empty unless the run is to set them.
     pub(crate) passwords: BTreeMap<Str, PasswordMatch>,
@@ -90,12 +92,21 @@ impl ClusterState {
         }
         if declared.is_none_or(|files| files.quotas.is_some()) {
             let has_entries = declared.is_none_or(|files| !files.has_bare_quotas);
-            let quotas = match admin.list_quotas().await {
-                // A caller whose files set no quota need not have the right to see them.
+            let listing = async {
+                let quotas = admin.list_quotas().await?;
+                if !has_entries && let Some(one) = quotas.first() {
+                    let removal = Vec::from_iter(one.limits.keys().map(|key| (key.clone(), None)));
+                    admin.validate_quotas(&one.holder, &removal).await?;
+                }
+                Ok::<_, ottla_client::Error>(quotas)
+            };
+            let quotas = match listing.await {
+                // A caller whose files set no quota need not have the rights for them.
                 Err(error)
                     if !has_entries
                         && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) =>
                 {
+                    state.has_closed_quotas = true;
                     Vec::new()
                 }
                 listed => listed?,

@@ -30,7 +30,8 @@ pub enum ExecutionMode {
 }
 
 impl Execution<'_> {
-    /// A validation returns all that the brokers reject. Otherwise the first rejection is the error.
+    /// A validation returns all that the brokers reject. Otherwise the first rejection is the error. A user who cannot be
+    /// deleted does not stop the later steps, because these may take access away from others.
     pub async fn run(&self, steps: &[PlanStep]) -> CommandResult<Vec<String>> {
         let mut errors = Vec::new();
         for batch in batches(steps) {
@@ -38,7 +39,9 @@ impl Execution<'_> {
                 let Some(failure) = failure else { continue };
                 match failure.exit() {
                     Exit::Denied => return Err(Failure::Denied(step.error(failure.text()))),
-                    _ if self.only_validates() => errors.push(step.error(failure.text())),
+                    _ if self.only_validates() || matches!(step.change, Change::DeleteUser(_)) => {
+                        errors.push(step.error(failure.text()))
+                    }
                     _ => return Err(Failure::Other(step.error(failure.text()))),
                 }
             }

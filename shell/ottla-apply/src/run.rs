@@ -60,14 +60,29 @@ impl ApplyRun<'_> {
         declared: &Declaration,
         changes: &[PlanStep],
     ) -> CommandResult<()> {
+        // The caller's connections end with its user, so that goes last.
+        let login = self.admin.client().security().login.clone();
+        let deletes_caller = |change: &Change| matches!((change, &login), (Change::DeleteUser(user), Some(own)) if *user.name == *own.user);
         // The new ACLs may hide things from the caller, so all else is confirmed before them.
         let (others, acls) =
             changes.split_at(changes.partition_point(|step| !step.change.is_acl()));
+        let own = others.iter().position(|step| deletes_caller(&step.change));
+        let (before, rest) = others.split_at(own.unwrap_or(others.len()));
+        let (last, after) = rest.split_at(usize::from(own.is_some()));
         let execution =
             Execution { admin: self.admin, mode: ExecutionMode::CarryOut, progress: self.report };
-        execution.run(others).await?;
-        self.confirm(declared, |change| !change.is_acl()).await?;
+        let mut refusals = execution.run(before).await?;
+        refusals.extend(execution.run(after).await?);
+        if refusals.is_empty() {
+            self.confirm(declared, &|change| !change.is_acl() && !deletes_caller(change)).await?;
+        }
         execution.run(acls).await?;
+        if refusals.is_empty() {
+            refusals = execution.run(last).await?;
+        }
+        if !refusals.is_empty() {
+            return Err(Failure::Other(refusals.join("; ")));
+        }
         if self.allows_lockout || acls.is_empty() {
             return Ok(());
         }
@@ -77,7 +92,7 @@ impl ApplyRun<'_> {
             has_bare_acls: declared.has_bare_acls,
             ..Declaration::default()
         };
-        self.confirm(&only_acls, |_| true).await?;
+        self.confirm(&only_acls, &|_| true).await?;
         self.warn_of_hidden(declared).await;
         Ok(())
     }
@@ -101,7 +116,7 @@ impl ApplyRun<'_> {
     async fn confirm(
         &self,
         declared: &Declaration,
-        is_done: fn(&Change) -> bool,
+        is_done: &(dyn Fn(&Change) -> bool + Sync),
     ) -> CommandResult<()> {
         const PAUSE: Duration = Duration::from_millis(200);
         let env = self.admin.client().env();

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use ottla_client::admin::{AclBinding, check_quota_holder};
-use ottla_protocol::acl::{AclPermission, AclResourceType, GROUP_PREFIX};
-use ottla_trees::IndirectSort;
+use ottla_protocol::acl::{AclOperation, AclPermission, AclResourceType, GROUP_PREFIX};
+use ottla_trees::{CollectTree, IndirectSort};
 
 use super::{Plan, PlanOptions};
 use crate::change::{Change, acl_text, quota_text};
@@ -12,6 +12,7 @@ use crate::cluster_state::ClusterState;
 use crate::declaration::Declaration;
 use crate::ownership::owns_principal;
 use crate::passwords::PasswordMatch;
+use crate::yaml::FileLocation;
 
 impl Plan {
     pub(super) fn compare_quotas(
@@ -21,6 +22,9 @@ impl Plan {
         options: &PlanOptions<'_>,
     ) {
         let Some(quotas) = &declared.quotas else { return };
+        self.notes.extend(state.has_closed_quotas.then(|| {
+            "quotas stay as they are, because you lack describe-configs or alter-configs on the cluster".to_owned()
+        }));
         for (holder, (limits, location)) in quotas {
             if let Err(fault) = check_quota_holder(holder) {
                 if !state.quotas.contains_key(holder) {
@@ -112,12 +116,22 @@ impl Plan {
         in_order.indirect_sort_by_key(|(acl, _)| {
             (acl.resource_type == AclResourceType::Cluster, acl.permission != AclPermission::Deny)
         });
+        // An entry gives each of its operations to each of its resources, and it is enough that some of these pairs exist.
+        let valid = acls.iter().filter(|(acl, _)| acl.check().is_ok());
+        let valid_lines = valid.map(|(_, at)| (&at.file, at.line)).collect_set();
+        let is_spare_combination = |acl: &AclBinding, at: &FileLocation| {
+            AclBinding { operation: AclOperation::All, ..acl.clone() }.check().is_ok()
+                && valid_lines.contains(&(&at.file, at.line))
+        };
         let mut undeclared = BTreeSet::new();
         for (acl, location) in in_order {
             match (acl.check(), found.contains(acl)) {
                 (Ok(()), true) => {}
                 (Ok(()), false) => _ = self.add(Change::CreateAcl(acl.clone()), Some(location)),
                 (Err(fault), true) => self.notes.push(location.error(fault)),
+                (Err(fault), false) if is_spare_combination(acl, location) => {
+                    self.notes.push(location.error(fault))
+                }
                 (Err(fault), false) => {
                     self.errors.push(location.error(fault));
                     self.has_invalid_denial |= acl.permission == AclPermission::Deny;

@@ -89,11 +89,35 @@ quotas: [{user: shop, limits: {producer_byte_rate: 3}}, {user: billing, limits: 
             "delete ACL: ALLOW User:shop ALTER on CLUSTER kafka-cluster",
         ]
     );
-    let starts = ["queue q: share.isolation.level", "DENY User:shop READ", "User:billing has ACLs"];
-    assert_eq!(exact.notes.len(), starts.len());
-    assert!(exact.notes.iter().zip(starts).all(|(note, start)| note.starts_with(start)));
-    let without_sections = Plan::new(&declared("users: {shop: {type: external}}"), &state, &EXACT);
-    assert_eq!(lines(&without_sections), [""; 0]);
+    let starts = ["queue q: share.isolation.level", "DENY User:shop READ"];
+    assert_eq!(exact.kept.len(), starts.len());
+    assert!(exact.kept.iter().zip(starts).all(|(note, start)| note.starts_with(start)));
+    assert!(matches!(&exact.errors[..], [one] if one.contains("User:billing is not declared")));
+    let mut without_sections = declared("users: {shop: {type: external}}");
+    without_sections.read_empty_sections(true);
+    assert_eq!(
+        lines(&Plan::new(&without_sections, &state, &EXACT)),
+        [
+            "delete quota of user shop: producer_byte_rate",
+            "delete ACL: ALLOW User:shop ALTER on CLUSTER kafka-cluster"
+        ]
+    );
+}
+
+#[test]
+fn a_rule_that_can_never_match_is_refused_unless_it_is_stored() {
+    for text in [
+        "acls: [{user: ann, allow: read, group: 'hr-*'}]",
+        "quotas: [{user: 'User:anna', limits: {producer_byte_rate: 3}}]",
+    ] {
+        let new = Plan::new(&declared(text), &cluster("acls: []"), &PlanOptions::default());
+        assert_eq!((new.errors.len(), new.changes.len()), (1, 0), "{text}");
+        let stored = Plan::new(&declared(text), &cluster(text), &PlanOptions::default());
+        assert_eq!((stored.errors.len(), stored.notes.len(), stored.changes.len()), (0, 1, 0));
+    }
+    let both = declared("acls: [{user: ann, allow: [read, write], topic: a, group: g}]");
+    let plan = Plan::new(&both, &cluster("acls: []"), &PlanOptions::default());
+    assert_eq!((plan.errors.len(), plan.notes.len(), plan.changes.len()), (0, 1, 3));
 }
 
 #[test]
