@@ -14,8 +14,8 @@ pub struct ConnectionOverrides {
     pub limits: BTreeMap<IpAddr, usize>,
     /// The entries that are not `HOST:COUNT`.
     pub(crate) malformed: Vec<String>,
-    /// The hosts that are names. Kafka looks them up once, and Ottla does not.
-    pub(crate) host_names: Vec<String>,
+    /// The limits of hosts that are given by name. The node looks them up.
+    pub named_limits: BTreeMap<String, usize>,
 }
 
 impl ConnectionOverrides {
@@ -32,7 +32,7 @@ impl ConnectionOverrides {
             };
             match host.trim().trim_matches(['[', ']']).parse::<IpAddr>() {
                 Ok(address) => _ = overrides.limits.insert(address.to_canonical(), count),
-                Err(_) => overrides.host_names.push(host.to_owned()),
+                Err(_) => _ = overrides.named_limits.insert(host.trim().to_owned(), count),
             }
         }
         overrides

@@ -164,13 +164,9 @@ fn misuse(key: &str, value: &str) -> Option<String> {
     }
     let ignored = match key {
         _ if value.contains("${") => return None,
-        ConnectionOverrides::KEY => match ConnectionOverrides::parse(value) {
-            parsed if !parsed.malformed.is_empty() => "write each as ADDRESS:COUNT",
-            parsed if !parsed.host_names.is_empty() => {
-                "write IP addresses, because host names are not looked up"
-            }
-            _ => return None,
-        },
+        ConnectionOverrides::KEY if !ConnectionOverrides::parse(value).malformed.is_empty() => {
+            "write each as ADDRESS:COUNT"
+        }
         "cordoned.log.dirs" if !matches!(value.trim(), "" | "*") => {
             "write *, because this version cannot close a single directory"
         }

@@ -26,6 +26,7 @@ use crate::net::budget::Budget;
 use crate::net::controller_limits;
 use crate::net::gate::{Gate, GateLimits};
 use crate::net::listener::{ListenerContext, serve};
+use crate::net::named_limits::{self, NamedLimits};
 use crate::node::Node;
 use crate::node_tasks::NodeTasks;
 use crate::phase::{NodePhase, PhaseSender};
@@ -179,9 +180,11 @@ impl<E: Env> Broker<E> {
         tasks.drivers.extend(start_repairs(&handles, &node.cluster, node.partitions.node_wide()));
         // The dynamic settings may have other keystores, truststores and limits than the static ones.
         node.config.refresh_keyring(&env).await;
-        listening.gate.set_limits(GateLimits::of(&node.config.get()));
+        let mut named = NamedLimits::default();
+        set_limits(&listening, &controller_listening.gate, &mut named).await;
         tasks.tasks.extend(clients.into_iter().flat_map(accept));
-        let limits = apply_limits(Arc::clone(&listening), Arc::clone(&controller_listening.gate));
+        let limits =
+            apply_limits(Arc::clone(&listening), Arc::clone(&controller_listening.gate), named);
         tasks.tasks.push(env.spawn_lasting("limits", limits));
         tasks.tasks.extend(start_coordinators(&node));
         tasks.drivers.extend(node.coordinators.markers.start());
@@ -470,21 +473,36 @@ fn data_dir_options(
 }
 
 /// Applies changed limits, and logs when memory delays clients, until the node drains.
-async fn apply_limits<E: Env>(listening: Arc<ListenerContext<E>>, controller_gate: Arc<Gate>) {
+async fn apply_limits<E: Env>(
+    listening: Arc<ListenerContext<E>>,
+    controller_gate: Arc<Gate>,
+    mut named: NamedLimits,
+) {
+    let env = &listening.node.env;
     let mut changes = listening.node.config.watch();
     let mut phase = listening.phase.clone();
-    let mut warnings = std::pin::pin!(listening.budget.warn_of_delays(&listening.node.env));
+    let mut warnings = std::pin::pin!(listening.budget.warn_of_delays(env));
     loop {
-        let config = listening.node.config.get();
-        listening.gate.set_limits(GateLimits::of(&config));
-        controller_gate.set_limits(controller_limits::of(&config));
+        set_limits(&listening, &controller_gate, &mut named).await;
         tokio::select! {
             biased;
             () = crate::phase::reached(&mut phase, NodePhase::Draining) => return,
             changed = changes.changed() => if changed.is_err() { return },
             () = &mut warnings => return,
+            () = async { env.sleep(named_limits::RETRY_PAUSE).await }, if named.has_failed() => {}
         }
         let slots = listening.node.config.get().listener.max_incremental_fetch_session_cache_slots;
         listening.node.sessions.set_capacity(usize::try_from(slots).unwrap_or(0));
     }
+}
+
+async fn set_limits<E: Env>(
+    listening: &ListenerContext<E>,
+    controller_gate: &Gate,
+    named: &mut NamedLimits,
+) {
+    let config = listening.node.config.get();
+    named.look_up(&listening.node.env, &config).await;
+    listening.gate.set_limits(named.added_to(GateLimits::of(&config), &config));
+    controller_gate.set_limits(named.added_to(controller_limits::of(&config), &config));
 }

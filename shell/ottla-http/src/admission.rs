@@ -138,7 +138,12 @@ impl AdmissionRules {
         if !config.has_authorizer() || !config.is_broker() {
             return Ok(());
         }
-        call.login = self.log_in(&node, &call.head, &call.peer).await?;
+        let header = self.authorization(&call.head);
+        if header.is_some() {
+            self.check_transport(&call.peer)?;
+        }
+        // A scraper with a wrong login keeps the open series, so that its alerts go on. One of them is about the withheld ones.
+        call.login = log_in(&node, &call.peer, header).await.unwrap_or_default();
         if let Some(login) = &call.login {
             call.caller = login.caller.clone();
         }

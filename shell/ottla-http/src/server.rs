@@ -110,7 +110,9 @@ impl HttpServer {
         let own_hosts = own_hosts.chain(advertised.transpose()?);
         let has_console = table.pages.is_some() && config.is_broker();
         let rules = AdmissionRules::new(config, SiteRules::new(env, config, own_hosts), sign_on);
-        let console = if has_console { listeners.first() } else { None };
+        let takes_logins =
+            listeners.iter().find(|(one, _)| one.has_tls || config.ottla.http_plaintext_login);
+        let console = takes_logins.or(listeners.first()).filter(|_| has_console);
         let console_url = console.map(|(one, (address, _))| url_of(one, *address));
         let closed_console_note = console.and_then(|(one, (address, _))| {
             admission::closed_console_note(config, &url_of(one, *address), is_private(*address))

@@ -158,6 +158,8 @@ fn meaning(variable: &str) -> Meaning {
         return match keys::find(Scope::Broker, &key) {
             Some(_) => Meaning::Key(key),
             None if OF_PROCESS.contains(&name) || name.starts_with("QUEUE_") => Meaning::Nothing,
+            // As an unknown key, it keeps the node from starting without its authorizer.
+            None if name.starts_with("AUTHORIZER_") => Meaning::Key(key),
             None => Meaning::Ignored,
         };
     }

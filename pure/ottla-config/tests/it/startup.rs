@@ -212,3 +212,26 @@ fn a_key_is_explained_in_its_own_unit() {
         assert_eq!(found.settings.len(), text.lines().count(), "{key} with {text}");
     }
 }
+
+#[test]
+fn a_key_that_would_leave_the_node_open_prevents_the_start() {
+    const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    for key in [
+        "authorizer.class",
+        "authoriser.class.name",
+        "kafka.authorizer.class.name",
+        "listener.name.plaintext.authorizer.class.name",
+    ] {
+        let errors = errors(&format!("{key}={STANDARD}"));
+        assert!(errors[0].contains("write authorizer.class.name"), "{errors:?}");
+    }
+    for key in [
+        "principal.builder.class",
+        "create.topic.policy.class.name",
+        "alter.config.policy.class.name",
+        "listener.name.plaintext.plain.sasl.server.callback.handler.class",
+    ] {
+        assert!(errors(&format!("{key}=com.example.Guard"))[0].contains(key), "{key}");
+    }
+    assert!(!built("num.partitons=2").has_authorizer());
+}

@@ -17,7 +17,7 @@ fn a_prefix_or_an_entry_without_effect_is_named() {
         ("listener.name.x.scram.sasl.jaas.config=a required;", Some("scram-sha-256")),
         ("listener.name.x.plain.sasl.oauthbearer.expected.issuer=a", Some("x.oauthbearer.sasl")),
         ("max.connections.per.ip.overrides=nonsense", Some("ADDRESS:COUNT")),
-        ("max.connections.per.ip.overrides=host:3", Some("IP addresses")),
+        ("max.connections.per.ip.overrides=host:3", None),
         ("cordoned.log.dirs=/a", Some("write *")),
         ("log.segment.delete.delay.ms=1", Some("no effect")),
         ("listener.name.x.max.connections=1", None),

@@ -1,5 +1,7 @@
 //! AlterUserScramCredentials (KIP-554). All changes of one user are made, or none. An error of one user does not affect
 //! the others. A user who loses her last credential loses her delegation tokens in the same batch.
+//!
+//! A user of PLAIN, Kerberos, OAuth or a certificate has no credential here, but may have tokens. Her deletion removes these.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +14,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 use ottla_sasl::scram::{ScramKeys, ScramMechanism};
+use ottla_trees::CollectTree;
 
 use super::refusal::Refusal;
 use super::{ControllerDecision, ControllerReply, tokens};
@@ -56,6 +59,10 @@ pub(super) fn alter(
     }
     let mut records = Vec::new();
     let mut deleted = BTreeSet::new();
+    let upserted = request.upsertions.iter().map(|upsertion| &upsertion.name).collect_set();
+    let all_tokens = image.delegation_tokens.iter();
+    let token_holders =
+        all_tokens.flat_map(|(_, token)| [&*token.owner, &*token.requester]).collect_set();
     let results = users.into_iter().map(|(user, changes)| {
         let refusal = match changes {
             Ok(changes) => {
@@ -63,6 +70,15 @@ pub(super) fn alter(
                     deleted.insert(format!("User:{user}"));
                 }
                 records.extend(changes);
+                Refusal::bare(ErrorCode::None)
+            }
+            Err(refusal)
+                if refusal.code == ErrorCode::ResourceNotFound
+                    && !upserted.contains(user)
+                    && deletes_user(image, user, &[])
+                    && token_holders.contains(&*format!("User:{user}")) =>
+            {
+                deleted.insert(format!("User:{user}"));
                 Refusal::bare(ErrorCode::None)
             }
             Err(refusal) => refusal,

@@ -14,8 +14,9 @@ use ottla_env::Env;
 use ottla_metadata::controller::Refusal;
 use ottla_protocol::messages::{
     AlterConfigsRequest, EnvelopeRequest, IncrementalAlterConfigsRequest, RequestHeader,
+    ResponseHeader,
 };
-use ottla_protocol::{ApiKey, EncodeError, Encoder, ErrorCode, Message};
+use ottla_protocol::{ApiKey, Decoder, EncodeError, Encoder, ErrorCode, Message};
 
 use super::answer::{self, ControllerAnswer, EncodedResponse, RequestError};
 use super::authorization::{self, Authorize};
@@ -64,13 +65,25 @@ pub(crate) fn serve<'a, E: Env>(
             Box::pin(local_configs::serve(node, context, body, decide))
         }
         ApiKey::AlterUserScramCredentials => {
-            match user_deletion::refusal(node, context, body.clone()).transpose() {
-                Some(refusal) => Box::pin(std::future::ready(refusal)),
-                None => decide(body),
-            }
+            Box::pin(user_deletion::serve(node, context, body, decide))
         }
         _ => decide(body),
     }
+}
+
+/// Returns the controller's response to what is left of a request, when this node has answered a part of it.
+pub(super) async fn decide_part<'a, Response: Message>(
+    key: ApiKey,
+    context: &RequestContext,
+    part: &(impl Message + Sync),
+    decide: impl FnOnce(Bytes) -> CallFuture<'a, ControllerAnswer>,
+) -> Result<Response, RequestError> {
+    let mut encoder = Encoder::new();
+    part.encode(&mut encoder, context.version)?;
+    let decided = decide(encoder.into_bytes()).await?;
+    let mut decoder = Decoder::new(decided.response.chunks.concat().into());
+    ResponseHeader::decode(&mut decoder, key.response_header_version(context.version))?;
+    Ok(Response::decode(&mut decoder, context.version)?)
 }
 
 async fn from_active_controller<E: Env>(

@@ -10,10 +10,8 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use ottla_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
-use ottla_protocol::messages::{
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ResponseHeader,
-};
-use ottla_protocol::{ApiKey, Decoder, Encoder, ErrorCode, Message, Str};
+use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use ottla_protocol::{ApiKey, ErrorCode, Str};
 use ottla_trees::CollectTree;
 
 use super::access::{RequestAccess, message};
@@ -21,6 +19,7 @@ use super::answer::{self, ControllerAnswer, RequestError};
 use super::audited;
 use super::body;
 use super::context::RequestContext;
+use super::forward;
 use super::table::CallFuture;
 use crate::loggers::LOG_LEVELS;
 use crate::node::Node;
@@ -52,12 +51,7 @@ pub(super) async fn serve<'a, E: Env>(
     }
     let mut response = IncrementalAlterConfigsResponse::default();
     if !request.resources.is_empty() {
-        let mut encoder = Encoder::new();
-        request.encode(&mut encoder, context.version)?;
-        let decided = decide(encoder.into_bytes()).await?;
-        let mut decoder = Decoder::new(decided.response.chunks.concat().into());
-        ResponseHeader::decode(&mut decoder, KEY.response_header_version(context.version))?;
-        response = Message::decode(&mut decoder, context.version)?;
+        response = forward::decide_part(KEY, context, &request, decide).await?;
     }
     let mut decided = std::mem::take(&mut response.responses).into_iter();
     response.responses = own.into_iter().filter_map(|own| own.or_else(|| decided.next())).collect();

@@ -84,7 +84,7 @@ pub(crate) enum ConnectionEnd {
     SlotLost(SlotLoss),
     /// `connections.max.reauth.ms` has passed since the client's login.
     SessionOver,
-    /// The client's credentials were changed or removed while it logged in, or before it asked about delegation tokens.
+    /// The client's credentials were changed or removed while it logged in or altered users, or before it asked about delegation tokens.
     LoginRevoked,
     /// The connection exceeds the limit of its address, and does not come from a node.
     AddressLimit,
@@ -281,12 +281,16 @@ impl<E: Env> ClientConnection<E> {
         }
         self.request_memory = reservation;
         let _waiting = self.charge_as_waiting(request.row.key, length);
+        let alters_users = request.row.key == ApiKey::AlterUserScramCredentials;
+        if alters_users {
+            self.suspend_watch();
+        }
         let served = match self.node.metadata.has_quotas() && !self.context.is_controller {
             true => Box::pin(self.serve_limited(request, length)).await,
             false => self.route(request, None).await,
         };
         self.request_memory = None;
-        served
+        if alters_users { served.and_then(|()| self.resume_watch()) } else { served }
     }
 
     /// Moves a request that waits for as long as its client likes from the budget to an account of its own, if that has room.

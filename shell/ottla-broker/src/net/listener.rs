@@ -413,7 +413,7 @@ fn log_end<E: Env>(node: &Node<E>, peer: SocketAddr, end: ConnectionEnd) {
         ),
         ConnectionEnd::LoginRevoked => tracing::info!(
             %peer,
-            "connection closed during its login, or at a request about delegation tokens: its credentials have been changed or removed"
+            "connection closed during its login, or at a request about users or delegation tokens: its credentials have been changed or removed"
         ),
         ConnectionEnd::SessionOver => tracing::info!(
             %peer,

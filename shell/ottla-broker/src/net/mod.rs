@@ -4,6 +4,7 @@ pub(crate) mod bound;
 pub(crate) mod budget;
 pub(crate) mod gate;
 pub(crate) mod controller_limits;
+pub(crate) mod named_limits;
 pub(crate) mod hello;
 pub(crate) mod pool;
 mod pending_logins;

@@ -77,21 +77,7 @@ impl OpenLogins {
         keyring: &Keyring,
         image: &MetadataImage,
     ) {
-        let mut plain_users = BTreeMap::new();
-        let mut holds = |LoginBasis { listener, user, credential }: &LoginBasis| match credential {
-            LoginCredential::Plain => plain_users
-                .entry(Arc::clone(listener))
-                .or_insert_with(|| users::plain_users(config, listener))
-                .as_ref()
-                .is_ok_and(|all| all.password(user).is_some()),
-            LoginCredential::Scram(mechanism) => {
-                image.scram.get(user, mechanism.code()).is_some()
-                    || keyring.own_user(listener, *mechanism, user).is_some()
-            }
-            LoginCredential::DelegationToken { id, end_ms } => {
-                image.delegation_tokens.get(id).is_some_and(|token| token.end_ms() >= *end_ms)
-            }
-        };
+        let mut holds = login_check(config, keyring, image);
         let mut closed = BTreeMap::<Str, usize>::new();
         let mut table = self.0.lock();
         let ended = table
@@ -110,6 +96,29 @@ impl OpenLogins {
                 connections,
                 "connections closed: their user has been deleted, or their delegation token has been ended"
             );
+        }
+    }
+}
+
+/// Returns a function that says whether a login may go on.
+pub(crate) fn login_check(
+    config: &BrokerConfig,
+    keyring: &Keyring,
+    image: &MetadataImage,
+) -> impl FnMut(&LoginBasis) -> bool {
+    let mut plain_users = BTreeMap::new();
+    move |LoginBasis { listener, user, credential }| match credential {
+        LoginCredential::Plain => plain_users
+            .entry(Arc::clone(listener))
+            .or_insert_with(|| users::plain_users(config, listener))
+            .as_ref()
+            .is_ok_and(|all| all.password(user).is_some()),
+        LoginCredential::Scram(mechanism) => {
+            image.scram.get(user, mechanism.code()).is_some()
+                || keyring.own_user(listener, *mechanism, user).is_some()
+        }
+        LoginCredential::DelegationToken { id, end_ms } => {
+            image.delegation_tokens.get(id).is_some_and(|token| token.end_ms() >= *end_ms)
         }
     }
 }

@@ -18,6 +18,7 @@ use ottla_sasl::scram::{ClientStart, ScramKeys, ScramMechanism};
 use crate::world::{Client, Node, Place, framed, on_sim};
 
 mod delegation;
+mod deletion;
 mod oauth;
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \

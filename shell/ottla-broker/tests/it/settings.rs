@@ -251,6 +251,17 @@ fn an_override_replaces_the_limit_of_its_address() {
 }
 
 #[test]
+fn an_override_may_name_its_host() {
+    let entries = ["node:1", "unknown:1,node:3"];
+    let others = [("max.connections.per.ip", "2")];
+    let counts =
+        outcomes("max.connections.per.ip.overrides", entries, &others, async |place, settings| {
+            served(&place.start(settings).await).await
+        });
+    assert_eq!(counts, [1, 3]);
+}
+
+#[test]
 fn a_stored_limit_of_connections_holds_after_a_restart() {
     on_sim(async |place| {
         let node = place.start(&[]).await;

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use ottla_client::Admin;
 use ottla_client::admin::UserListing;
 use ottla_env::os::OsEnv;
-use ottla_protocol::Str;
+use ottla_protocol::{ErrorCode, Str};
 use serde_json::{Value, json};
 
 use super::{ClusterFlags, CommandResult, Failure, Format, table};
@@ -109,10 +109,16 @@ async fn list(admin: &Admin<OsEnv>, flags: &ListUsers) -> CommandResult {
 
 async fn delete(admin: &Admin<OsEnv>, name: &str) -> CommandResult {
     let users = admin.list_users().await?;
-    let Some(user) = users.iter().find(|user| &*user.name == name) else {
-        return Err(Failure::NotFound(format!("there is no user {name:?}")));
-    };
-    admin.delete_user(user).await?;
+    // A user who logs in by other means has no password here, but may have delegation tokens.
+    let unlisted =
+        || UserListing { name: name.to_owned().into(), mechanisms: vec!["SCRAM-SHA-512"] };
+    let user = users.into_iter().find(|user| &*user.name == name).unwrap_or_else(unlisted);
+    match admin.delete_user(&user).await {
+        Err(error) if error.code() == Some(ErrorCode::ResourceNotFound) => {
+            return Err(Failure::NotFound(format!("there is no user {name:?}")));
+        }
+        deleted => deleted?,
+    }
     output::print(&format!("{} deleted\n", output::escape_control(name)));
     Ok(Exit::Done)
 }

@@ -7,10 +7,9 @@ fn a_valid_file_passes() {
     let folder = Folder::new();
     let file = folder.file("server.properties", "num.partitions=3\n");
     let ended = finish(ottla(&folder).args(["config", "check", "--config", &file]));
-    assert_eq!(
-        (ended.code, ended.out.as_str()),
-        (Some(0), "a node would start (unknown keys: 0)\n")
-    );
+    assert_eq!((ended.code, ended.out.as_str()), (Some(0), "a node would start\n"));
+    let ended = finish(ottla(&folder).args(["config", "check", "-s", "num.partitons=3"]));
+    assert_eq!(ended.code, Some(1), "{ended:?}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ listeners=IN://127.0.0.1:0
 listener.security.protocol.map=IN:SASL_PLAINTEXT
 inter.broker.listener.name=IN
 sasl.enabled.mechanisms=PLAIN
-principal.builder.class=com.example.Builder
+metric.reporters=com.example.Reporter
 END
 cat providers - > ann <<'END'
 security.protocol=SASL_PLAINTEXT
@@ -80,8 +80,7 @@ fn a_node_and_its_clients_resolve_placeholders() {
 
     session.node.signal("TERM");
     let log = session.node.wait().err;
-    let warning = log.lines().find(|line| line.contains("principal.builder.class has no effect"));
-    assert!(warning.is_some_and(|line| line.contains("WARN")) && !log.contains("canary"), "{log}");
+    assert!(log.contains("metric.reporters") && !log.contains("canary"), "{log}");
 }
 
 #[test]
@@ -153,7 +152,7 @@ fn config_check_fails_for_mistakes() {
             true,
             "would start",
         ),
-        ("ottla config check -s create.topic.policy.class.name=a.B", true, "warning: "),
+        ("ottla config check -s create.topic.policy.class.name=a.B", false, "a.B"),
         (
             "ottla config list --changed -s listener.name.a.sasl.oauthbearer.token.endpoint.url=https://a:b@c",
             true,

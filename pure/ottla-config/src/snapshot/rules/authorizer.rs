@@ -23,9 +23,11 @@ impl BrokerConfig {
         for Setting { key, value, .. } in self.layers.fixed_settings() {
             if let Some(fault) = review::foreign_guard(key, value) {
                 self.reject(key, fault, errors);
-            } else if is_misspelt_class_key(key) {
+            } else if is_misspelt_class_key(key)
+                || !self.has_authorizer() && names_authorizer(value)
+            {
                 let fault = format!(
-                    "this key is unknown, and a node without an authorizer allows everything; write {CLASS_KEY}, or remove the key"
+                    "this key sets no authorizer, and a node without an authorizer allows everything; write {CLASS_KEY}, or remove the key"
                 );
                 self.reject(key, fault, errors);
             }
@@ -48,4 +50,8 @@ impl BrokerConfig {
 fn is_misspelt_class_key(key: &str) -> bool {
     let is_similar = || edit_distance::nearest(key, [CLASS_KEY].into_iter()).is_some();
     keys::find_broker(key).is_none() && (key.starts_with("authorizer.") || is_similar())
+}
+
+fn names_authorizer(value: &str) -> bool {
+    value.trim().ends_with(".StandardAuthorizer")
 }

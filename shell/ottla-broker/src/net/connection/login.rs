@@ -22,7 +22,7 @@ use crate::api::handlers::api_versions;
 use crate::api::principal::Principal;
 use crate::api::{body, dispatch};
 use crate::node::Node;
-use crate::security::open_logins::OpenLogin;
+use crate::security::open_logins::{OpenLogin, login_check};
 use crate::security::sasl::{ChosenMechanism, LoginRealm, SaslRefusal, SaslSession, SaslStep};
 
 /// Time that a client has for its login.
@@ -163,6 +163,22 @@ impl<E: Env> ClientConnection<E> {
         };
         login.entry.iter().for_each(|entry| entry.set_basis(login.session.basis()));
         if self.is_revoked(login) { Err(ConnectionEnd::LoginRevoked) } else { Ok(()) }
+    }
+
+    /// A user may delete herself, and must get the response. So her connection is not closed from outside during that request.
+    #[cold]
+    pub(super) fn suspend_watch(&self) {
+        self.login.iter().flat_map(|login| &login.entry).for_each(|entry| entry.set_basis(None));
+    }
+
+    #[cold]
+    pub(super) fn resume_watch(&self) -> Result<(), ConnectionEnd> {
+        let Some(login) = &self.login else { return Ok(()) };
+        let Some(basis) = login.session.basis() else { return Ok(()) };
+        login.entry.iter().for_each(|entry| entry.set_basis(Some(basis.clone())));
+        let (config, image) = (self.node.config.get(), self.node.metadata.image());
+        let holds = login_check(&config, self.node.config.keyring(), &image)(&basis);
+        if holds { Ok(()) } else { Err(ConnectionEnd::LoginRevoked) }
     }
 
     #[cold]

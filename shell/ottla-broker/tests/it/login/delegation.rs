@@ -13,9 +13,9 @@ use super::{authenticate, connect, handshake, is_served, start};
 use crate::settings::outcomes;
 use crate::world::{Client, Node, on_sim};
 
-const SECRET: &str = "delegation.token.secret.key";
+pub(super) const SECRET: &str = "delegation.token.secret.key";
 
-async fn as_bob(node: &Node<SimEnv>) -> Admin<SimEnv> {
+pub(super) async fn as_bob(node: &Node<SimEnv>) -> Admin<SimEnv> {
     let options = ClientOptions::new(&node.broker.local_addrs()[1].1.to_string());
     let login =
         Login { mechanism: LoginMechanism::Plain, user: "bob".into(), password: "b".into() };
@@ -23,7 +23,7 @@ async fn as_bob(node: &Node<SimEnv>) -> Admin<SimEnv> {
 }
 
 /// Logs in with a delegation token, and runs `meanwhile` between the two SCRAM messages of the login.
-async fn log_in(
+pub(super) async fn log_in(
     node: &Node<SimEnv>,
     token: &TokenListing,
     meanwhile: impl Future,
@@ -116,7 +116,8 @@ fn an_open_connection_gets_no_token_once_its_password_is_gone() {
             }
             assert!(eve.create_token(None, &[], None).await.is_err());
             assert!(eve.renew_token(&token.hmac, None).await.is_err());
-            assert_eq!(bob.list_tokens().await.unwrap(), [token]);
+            assert_eq!(log_in(&node, &token, async {}).await.is_some(), !is_deleted);
+            assert_eq!(bob.list_tokens().await.unwrap(), [], "the token is not his");
         });
     }
 }

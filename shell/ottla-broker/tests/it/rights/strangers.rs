@@ -62,15 +62,18 @@ fn strangers_take_neither_the_connections_nor_the_memory_of_users() {
 }
 
 #[test]
-fn an_address_with_many_failed_logins_has_to_pause() {
+fn an_address_with_many_failed_logins_is_slowed_down_and_the_right_password_gets_in() {
     on_sim(async |place| {
         let (_node, _stage) =
             Stage::start_with(&place, &[("ottla.login.failures.per.ip", "1")]).await;
         for _ in 0..11 {
             assert_eq!(guess(&place).await, Some(58));
         }
-        assert_eq!(guess(&place).await, None);
-        place.env.sleep(Duration::from_secs(11)).await;
+        let began = place.env.now();
+        for _ in 0..30 {
+            assert_eq!(guess(&place).await, Some(58));
+        }
+        assert!(place.env.now() - began >= Duration::from_secs(20));
         as_ann(stranger(&place).await).await;
     });
 }

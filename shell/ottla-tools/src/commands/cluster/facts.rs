@@ -92,7 +92,7 @@ pub(super) async fn all_topics(
     match asked.topics.values().filter(|topic| topic.error_code == denied).count() {
         0 => Ok(admin.list_topics().await?),
         count => Err(Failure::Denied(format!(
-            "you may not describe {count} topics of this cluster, so it cannot be judged; an administrator must allow \
+            "you may not describe {count} of the topics of this cluster, so it cannot be judged; an administrator must allow \
              {rights} on all topics"
         ))),
     }

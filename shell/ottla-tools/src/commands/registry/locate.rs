@@ -196,7 +196,11 @@ async fn urls_of(client: &Client<OsEnv>, broker: i32, host: &str) -> Vec<String>
     let Some(listen) = value("ottla.http.listen").and_then(http_addresses) else {
         return vec![format!("http://{host}:{NODE_PORT}")];
     };
-    let own = listen.iter().filter(|address| address.port != 0).flat_map(|address| {
+    let needs_tls = value("ottla.http.plaintext.login.enable") == Some("false")
+        && listen.iter().any(|address| address.has_tls);
+    let usable =
+        listen.iter().filter(|address| address.port != 0 && (address.has_tls || !needs_tls));
+    let own = usable.flat_map(|address| {
         let scheme = if address.has_tls { "https" } else { "http" };
         let ip = address.host.parse::<IpAddr>().ok();
         // A loopback address means the broker's machine, which need not be this one.

@@ -22,9 +22,36 @@ fn only_a_loopback_address_of_an_unguarded_node_is_open_without_a_setting() {
         };
         assert_eq!(statuses("/topics"), expected, "{settings:?}");
         assert_eq!([statuses("/metrics"), statuses("/readyz")], [[200; 2]; 2]);
-        let warns = node.file_with("log", "").contains("ottla.http.metrics.login.enable");
-        assert_eq!(warns, settings.contains(&acls));
     }
+}
+
+#[test]
+fn with_an_authorizer_the_series_that_name_topics_need_a_login() {
+    let settings = [
+        "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512",
+        r#"ottla.scram.first.users=user_ann="a" user_bob="b""#,
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS;User:ann",
+    ];
+    let node = WebNode::start(&settings);
+    node.run("topic create payroll");
+    let ann = node.client().login("ann", "a");
+    let complete = |page: &str| page.contains("ottla_metrics_withheld_series{page=\"node\"} 0");
+    let page = ann.get("/metrics").text();
+    assert!(page.contains("payroll") && complete(&page), "{page}");
+    for client in [node.client(), node.client().login("bob", "b"), node.client().login("ann", "x")]
+    {
+        let page = client.get("/metrics").text();
+        assert!(page.contains("ottla_ready") && !page.contains("payroll") && !complete(&page));
+        assert!(!client.get("/metrics/cluster").text().contains("payroll"));
+    }
+
+    let node =
+        WebNode::start(&[&settings[..], &["ottla.http.plaintext.login.enable=false"]].concat());
+    let ann = node.client().login("ann", "a");
+    assert_eq!(["/topics", "/metrics"].map(|path| ann.get(path).status), [403; 2]);
+    assert_eq!(["/topics", "/metrics"].map(|path| node.client().get(path).status), [403, 200]);
 }
 
 #[test]
@@ -158,13 +185,18 @@ fn a_scram_login_ends_with_its_password_and_failures_are_limited() {
     node.run("user delete bob");
     bob.send_on(of_bob.stream, "GET", "/topics", "").expect(401);
     let guess = node.client().with("Authorization: Bearer x");
-    until("the limit on failures", || {
-        (0..50).map(|_| guess.get("/topics").status).find(|status| *status == 429)
-    });
-    // After too many failed logins, even a cached correct password must be rejected, so that a guess learns nothing. A connection
-    // that is already logged in continues.
+    // Guesses that come one after another only wait. Many at once make the wait too long, and then even a cached correct password
+    // must be rejected, so that a guess learns nothing. A connection that is already logged in continues.
     until("a refusal of the right password", || {
-        (guess.get("/topics").status == 429 && ann.get("/topics").status == 429).then_some(())
+        let asked = Vec::from_iter((0..40).map(|_| {
+            let mut stream = guess.connect();
+            let request = guess.ask(&mut stream, "GET", "/topics", "");
+            (stream, request)
+        }));
+        for (stream, request) in asked {
+            assert!([401, 429].contains(&WebResponse::read(stream, request).status));
+        }
+        (ann.get("/topics").status == 429).then_some(())
     });
     ann.send_on(of_ann.stream, "GET", "/topics", "").expect(200);
 }

@@ -61,6 +61,7 @@ fn answers() -> ClusterAnswers {
         moving: BTreeMap::new(),
         slow: Vec::new(),
         balancer_findings: Vec::new(),
+        findings: Default::default(),
         controller_builds: BTreeMap::new(),
         min_insync: BTreeMap::from([(name, 2)]),
     }
