@@ -325,6 +325,26 @@ def rights(folder: Path) -> None:
     print("rights: ACLs and quotas arrive, and each denial fails the copy and the dry run")
 
 
+def revoked_rights(folder: Path) -> None:
+    """The second run is another process, so it knows from its state topic which ACLs are copies."""
+    acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+    with node(folder / "revoking", acls) as source, node(folder / "following", acls) as standby:
+        words = f"mirror --from {source.address} --to {standby.address} t --exit --acls"
+
+        def holders() -> list[str]:
+            return sorted(re.findall(r"User:(\w+)", ottla(f"acl list -b {standby.address}")))
+
+        ottla(f"produce t -b {source.address}", "1\n")
+        for user, cluster in [("kept", source), ("revoked", source), ("manual", standby)]:
+            ottla(f"acl allow {user} --operation read --topic t -b {cluster.address}")
+        ottla(words)
+        assert holders() == ["kept", "manual", "revoked"], holders()
+        ottla(f"acl delete revoked -b {source.address}")
+        ottla(words)
+        assert holders() == ["kept", "manual"], holders()
+    print("revoked rights: the standby loses a copied ACL, and keeps one that was made there")
+
+
 @contextlib.contextmanager
 def throttled(near: str, far: str, bytes_per_second: int) -> Iterator[None]:
     """Passes connections on. Each direction of each has this rate."""
@@ -424,7 +444,7 @@ def main() -> None:
                 with_kafka(Path(name), flags.kafka)
             else:
                 kills(Path(name), flags.rounds, random.Random(flags.seed))
-                for check in (logins_and_nodes, guide, rights, slow_link):
+                for check in (logins_and_nodes, guide, rights, revoked_rights, slow_link):
                     check(Path(name))
         except BaseException:
             for log in Path(name).glob("*/node.log"):
