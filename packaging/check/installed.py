@@ -55,8 +55,7 @@ with unittest.TestCase().assertRaisesRegex(ottla.StartError, "no HTTP address"):
 
 
 def the_debian_package_does_the_main_job_and_reports_to_systemd(scratch: Path) -> None:
-    root = scratch / "debian"
-    run("dpkg-deb", "--extract", next(scratch.glob("*.deb")), root)
+    root = unpacked_debian_package(scratch)
     expect(b"partitions" in gzip.decompress((root / "usr/share/man/man1/ottla-topic-create.1.gz").read_bytes()), True)
     changes = gzip.decompress((root / "usr/share/doc/ottla/changelog.gz").read_bytes()).decode()
     version = run("dpkg-deb", "--field", next(scratch.glob("*.deb")), "Version").strip()
@@ -87,6 +86,13 @@ def the_debian_package_does_the_main_job_and_reports_to_systemd(scratch: Path) -
             expect((message, node.wait(WAIT_SECONDS)), (b"STOPPING=1", 0))
         finally:
             node.kill()
+
+
+def unpacked_debian_package(scratch: Path) -> Path:
+    root = scratch / "debian"
+    if not root.exists():
+        run("dpkg-deb", "--extract", next(scratch.glob("*.deb")), root)
+    return root
 
 
 def use_commands(root: Path, address: str) -> None:
@@ -167,7 +173,11 @@ def the_chart_applies_its_values_or_refuses_them(_scratch: Path) -> None:
         ("auth.secretName=a,auth.acls=true", "state secureNodes"),
         ("auth.secretName=a,auth.acls=true,secureNodes=true", "\n    super.users=User:admin;User:node\n"),
         ("tls.secretName=t", "\n    ottla.http.plaintext.login.enable=false\n"),
-        ("auth.secretName=a,auth.acls=true,secureNodes=true,tls.secretName=t,serviceMonitor.enabled=true", "\n      scheme: https\n"),
+        ("auth.secretName=a,settings.authorizer.class.name=x", "state secureNodes"),
+        (
+            "auth.secretName=a,auth.acls=true,secureNodes=true,serviceMonitor.enabled=true,settings.ottla.apply.file=/own.yaml",
+            "\n    ottla.apply.file=/own.yaml,/etc/ottla/metrics.yaml\n",
+        ),
         ("auth.secretName=a,settings.authorizer.class.name=x,secureNodes=false", "\n    super.users=User:admin;User:ANONYMOUS\n"),
         ("settings.listener.security.protocol.map=CLIENT:SSL", "CLIENT:SSL,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT\n"),
         ("image.tag=0.3.0", "inter.broker.listener.name=CLIENT\n"),
@@ -196,6 +206,15 @@ def each_alert_fires_with_the_labels_of_the_chart(scratch: Path) -> str:
     return alerts.check(scratch)
 
 
+def only_the_login_of_the_service_monitor_gets_the_names_of_topics(scratch: Path) -> None:
+    if not (shutil.which("helm") and importlib.util.find_spec("yaml")):
+        raise Skipped("it needs helm and PyYAML")
+    # Imported late, so that the other checks run without PyYAML.
+    import scrape
+
+    scrape.check(scratch / "pod", unpacked_debian_package(scratch) / "usr/bin/ottla")
+
+
 def the_chart_names_the_image(release: Path) -> None:
     if not shutil.which("helm"):
         raise Skipped("helm is not installed")
@@ -215,4 +234,5 @@ SOURCES: list[Callable[[Path], str | None]] = [
     the_helm_chart_is_well_formed,
     the_chart_applies_its_values_or_refuses_them,
     each_alert_fires_with_the_labels_of_the_chart,
+    only_the_login_of_the_service_monitor_gets_the_names_of_topics,
 ]

@@ -72,7 +72,8 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 {{- if $balances }}{{ $_ := set $settings "ottla.balance" "on" }}{{ end }}
 {{- if $tls }}
 {{- $_ := set $settings "ssl.keystore.location" "/etc/kafka/tls" }}
-{{- $_ := set $settings "ottla.http.listen" "0.0.0.0:9404,[::]:9404,https://0.0.0.0:9443,https://[::]:9443" }}
+{{- /* Commands look for the registry in this order, and only HTTPS takes their login. */}}
+{{- $_ := set $settings "ottla.http.listen" "https://0.0.0.0:9443,https://[::]:9443,0.0.0.0:9404,[::]:9404" }}
 {{- $_ := set $settings "ottla.http.plaintext.login.enable" "false" }}
 {{- if $secureNodes }}
 {{- $_ := set $settings "ssl.truststore.location" "/etc/kafka/tls/ca.crt" }}
@@ -88,12 +89,14 @@ no defaults of a newer chart, so the values that 0.3.0 lacks are read with `dig`
 {{- if dig "auth" "acls" false $values }}
 {{- $_ := set $settings "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
 {{- end }}
-{{- /* With an authorizer, a scrape gets the series of topics and groups only after a login. */}}
-{{- $hasAuthorizer := or (get $settings "authorizer.class.name") (get $own "authorizer.class.name") }}
-{{- $scrapeLogsIn := not (empty (and $hasAuthorizer $auth (dig "serviceMonitor" "enabled" false $values))) }}
-{{- $files := compact (list (ternary "/etc/ottla/apply.yaml" "" (not (empty $values.apply))) (ternary "/etc/ottla/metrics.yaml" "" $scrapeLogsIn)) }}
-{{- if $files }}{{ $_ := set $settings "ottla.apply.file" (join "," $files) }}{{ end }}
+{{- if $values.apply }}{{ $_ := set $settings "ottla.apply.file" "/etc/ottla/apply.yaml" }}{{ end }}
 {{- range $key, $value := $own }}{{ $_ := set $settings $key $value }}{{ end }}
+
+{{- /* With an authorizer, a scrape gets the series of topics and groups only after a login. */}}
+{{- $scrapeLogsIn := not (empty (and (get $settings "authorizer.class.name") $auth (dig "serviceMonitor" "enabled" false $values))) }}
+{{- if $scrapeLogsIn }}
+{{- $_ := set $settings "ottla.apply.file" (list (get $settings "ottla.apply.file") "/etc/ottla/metrics.yaml" | compact | join ",") }}
+{{- end }}
 
 {{- $anonymous := list }}
 {{- $entries := list }}
