@@ -45,6 +45,11 @@ FAULTS = [
     ("OttlaLakeBehind", NODE, "ottla_lake_lag_seconds", "60", "2000"),
     ("OttlaLakeLostRecords", NODE, "ottla_lake_lost_records_total", "0", "7"),
 ]
+# Further series that must fire an alert.
+OTHER_CAUSES = [
+    ("OttlaLakeBehind", NODE, "ottla_lake_failed", "0", "1"),
+    ("OttlaLakeLostRecords", NODE, "ottla_lake_possibly_lost_records_total", "0", "7"),
+]
 STEADY = {
     (CLUSTER, "up"): "1",
     (NODE, "ottla_disk_size_bytes"): "100",
@@ -59,11 +64,16 @@ Targets = dict[str, dict[str, str]]
 def check(scratch: Path) -> str:
     alerts = [rule["alert"] for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
     expect(alerts, [fault[0] for fault in FAULTS])
-    healthy = STEADY | {(page, series): values for _, page, series, values, _ in FAULTS}
+    faults = FAULTS + OTHER_CAUSES
+    healthy = STEADY | {(page, series): values for _, page, series, values, _ in faults}
     tests = []
     for targets in [of_the_chart(), of_the_scrape_file()]:
         tests.append(case(targets, healthy, []))
-        tests += [case(targets, healthy | {(page, series): bad}, [name]) for name, page, series, _, bad in FAULTS]
+        tests += [case(targets, healthy | {(page, series): bad}, [name]) for name, page, series, _, bad in faults]
+    # A loss stays in its counter. The alert must end an hour after it, and fire again at the next loss.
+    for series in ["ottla_lake_lost_records_total", "ottla_lake_possibly_lost_records_total"]:
+        for values, firing in [("7x60 7", []), ("7x60 8", ["OttlaLakeLostRecords"])]:
+            tests.append(case(targets, {(NODE, series): values}, firing, minute=75, among="OttlaLake.*"))
     file = scratch / "alerts-test.yml"
     file.write_text(json.dumps({"rule_files": [str(RULES)], "tests": tests}))
     run("promtool", "test", "rules", file)
@@ -93,12 +103,13 @@ def of_the_scrape_file() -> Targets:
     return targets
 
 
-def case(targets: Targets, values: dict[tuple[str, str], str], firing: list[str]) -> dict[str, Any]:
+def case(targets: Targets, values: dict[tuple[str, str], str], firing: list[str], minute: int = 15, among: str = ".*") -> dict[str, Any]:
     inputs = []
     for (page, series), value in values.items():
         name, _, own = series.rstrip("}").partition("{")
         labels = "".join(f'{label}="{text}",' for label, text in targets[page].items())
         inputs.append({"series": f"{name}{{{labels}{own}}}", "values": f"{value}x20"})
     samples = [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in firing]
-    asked = {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "15m", "exp_samples": samples}
+    expression = f'count by (alertname) (ALERTS{{alertstate="firing",alertname=~"{among}"}})'
+    asked = {"expr": expression, "eval_time": f"{minute}m", "exp_samples": samples}
     return {"interval": "1m", "input_series": inputs, "promql_expr_test": [asked]}
