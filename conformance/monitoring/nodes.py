@@ -1,4 +1,5 @@
 """A cluster of the binary $OTTLA on free ports of the loopback interface, and its metrics."""
+import base64
 import contextlib
 import pathlib
 import subprocess
@@ -70,13 +71,15 @@ class Nodes(contextlib.ExitStack):
         return subprocess.run([binary(), *words.split(), *self.flags], check=True, stdout=subprocess.PIPE, text=True, timeout=2 * LIMIT).stdout
 
 
-def get(address: str, path: str) -> bytes:
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}{path}", timeout=LIMIT) as response:
+def get(address: str, path: str, has_login: bool = False) -> bytes:
+    headers = {"Authorization": f"Basic {base64.b64encode(b'node:n').decode()}"} if has_login else {}
+    request = urllib.request.Request(f"http://{address}{path}", headers=headers)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=LIMIT) as response:
         return bytes(response.read())
 
 
-def series(address: str, path: str) -> dict[str, float]:
-    lines = [line.rsplit(" ", 1) for line in get(address, path).decode().split("\n") if line and line[0] != "#"]
+def series(address: str, path: str, has_login: bool = False) -> dict[str, float]:
+    lines = [line.rsplit(" ", 1) for line in get(address, path, has_login).decode().split("\n") if line and line[0] != "#"]
     found = {name: float(value) for name, value in lines}
     assert len(found) == len(lines), f"{path} repeats a series"
     return found

@@ -12,7 +12,7 @@ GROUPS = {f"g{at}": f"g{at}" for at in range(6)} | {'a"} 1\nb\\ü': 'a\\"} 1\\nb
 
 
 def total(nodes: list[str], name: str) -> float:
-    return sum(series(address, "/metrics").get(name, 0) for address in nodes)
+    return sum(series(address, "/metrics", has_login=True).get(name, 0) for address in nodes)
 
 
 def survey(address: str, brokers: range = range(3)) -> dict[str, float]:
@@ -21,7 +21,7 @@ def survey(address: str, brokers: range = range(3)) -> dict[str, float]:
 
     def is_complete() -> bool:
         found.clear()
-        found.update(series(address, "/metrics/cluster"))
+        found.update(series(address, "/metrics/cluster", has_login=True))
         names = [name.split("{")[0] for name in found]
         has_times = names.count("kafka_consumergroup_lag") == names.count("kafka_consumergroup_lag_seconds")
         return has_times and all(found.get(f'ottla_cluster_broker_answered{{id="{at}"}}') for at in brokers)
@@ -41,7 +41,7 @@ def fill(cluster: Nodes, now: int) -> None:
             producer.produce("t", b"v" * 100, partition=partition, timestamp=1000 * (now - age * HOUR))
     producer.commit_transaction(LIMIT)
     ends = [f'kafka_topic_partition_current_offset{{topic="t",partition="{at}"}}' for at in range(PARTITIONS)]
-    until("the markers are committed", lambda: set(map(series(cluster.http[0], "/metrics/cluster").get, ends)) == {6})
+    until("the markers are committed", lambda: set(map(series(cluster.http[0], "/metrics/cluster", has_login=True).get, ends)) == {6})
     assert total(cluster.http, 'kafka_server_brokertopicmetrics_messagesin_total{topic="t"}') == 5 * PARTITIONS
     assert total(cluster.http, "kafka_controller_kafkacontroller_activecontrollercount") == 1
 
@@ -80,6 +80,13 @@ def check_members(cluster: Nodes, protocol: str) -> None:
     consumer.close()
 
 
+def check_withheld(address: str) -> None:
+    for path in ["/metrics", "/metrics/cluster"]:
+        found = series(address, path)
+        assert not [name for name in found if 'topic="' in name or 'group="' in name], path
+        assert any(value > 0 for name, value in found.items() if name.startswith("ottla_metrics_withheld_series")), path
+
+
 def check_loss(cluster: Nodes) -> None:
     """The survivors report the lost replicas, and still all lags."""
     led = total(cluster.http, "kafka_server_replicamanager_leadercount")
@@ -102,6 +109,8 @@ def main() -> None:
         check_members(cluster, "classic")
         check_members(cluster, "consumer")
         print("ok each broker reports the members of both kinds of group")
+        check_withheld(cluster.http[0])
+        print("ok a scrape without a login names no topic and no group, and counts what it withholds")
         check_loss(cluster)
         print("ok the survivors report a lost broker")
 
