@@ -2,7 +2,7 @@
 
 usage: conformance/kerberos/run BINARY [--kafka VERSION] [--cpu]
 
-It needs Java, and Debian's krb5-kdc, krb5-admin-server, krb5-user, kcat, libsasl2-modules-gssapi-mit and libkrb5-dev.
+It needs Java, Go, and Debian's krb5-kdc, krb5-admin-server, krb5-user, kcat, libsasl2-modules-gssapi-mit and libkrb5-dev.
 --kafka adds `ottla mirror` from a Kafka that has only GSSAPI. With it, --cpu measures a login on both, and checks nothing else.
 """
 
@@ -81,7 +81,7 @@ def check_clients(folder, kdc):
     with Node(folder / "clients", settings).start():
         for index in range(len(TYPES)):
             ottla(f"produce user{index} -b {addresses['PLAINTEXT']}", "a record\n")
-            ottla(f"acl allow User:user{index} --topic user{index} --operation read -b {addresses['PLAINTEXT']}")
+            ottla(f"acl allow User:user{index} --topic user{index} --operation read --operation write -b {addresses['PLAINTEXT']}")
         files = []
         for name, (index, protocol) in listeners.items():
             address, user, service = local(addresses[name]), f"user{index}", f"kafka{index}"
@@ -98,7 +98,16 @@ def check_clients(folder, kdc):
             with contextlib.closing(KafkaConsumer(bootstrap_servers=address, **options)) as consumer:
                 assert consumer.topics() == {user}
         assert run_java(1, files) == [f"user{index}" for index, _ in listeners.values()]
-    print(f"Java, kcat, kafka-python and Ottla log in with {len(TYPES)} types of keys, with and without TLS")
+        # These clients come last, because they add records. Their library asks for keys with SHA-2 only if its file names them.
+        types = "".join(f"default_{request}_enctypes = {' '.join(TYPES)}\n" for request in ("tkt", "tgs"))
+        (folder / "go.conf").write_text(Path(os.environ["KRB5_CONFIG"]).read_text().replace("[realms]", f"{types}[realms]"))
+        variables = os.environ | {"KRB5_CONFIG": str(folder / "go.conf")}
+        for name, (index, protocol) in listeners.items():
+            line = [HERE / "go/logins", f"-broker={local(addresses[name])}", f"-service=kafka{index}", f"-topic=user{index}"]
+            line += [f"-user=user{index}/office", f"-realm={REALM}", f"-keytab={users[index]}", f"-ca={ca if protocol == 'SASL_SSL' else ''}"]
+            for client in ("sarama", "franz-go"):
+                assert subprocess.check_output([*line, client], env=variables, text=True, timeout=LIMIT_SECONDS) == f"{client}\n"
+    print(f"Java, kcat, kafka-python, sarama, franz-go and Ottla log in with {len(TYPES)} types of keys, with and without TLS")
 
 
 def new_context(service="kafka/localhost", is_mutual=True):
@@ -190,6 +199,8 @@ def check_tickets(folder, kdc, service_keytab, ann):
         ottla(f"topic list -b {local(address)} --command-config {client_file(folder / 'by-kinit')}")
         assert "no KDC of A.TEST answers" in ottla(f"topic list -b {local(address)} --command-config {own} --timeout 1", code=3)
         kdc.start()
+        cache = Path(os.environ["KRB5CCNAME"].removeprefix("FILE:"))
+        tickets_of_old_key = cache.read_bytes()
 
         def has_expired():
             since = len(node.log)
@@ -198,12 +209,19 @@ def check_tickets(folder, kdc, service_keytab, ann):
         kdc.kinit("ann", ann, "-l", "2s")
         assert log_in(address, new_context()) == 0
         # MIT's client would not send an expired ticket, so its cache gets later times than the ticket has.
-        cache, now = Path(os.environ["KRB5CCNAME"].removeprefix("FILE:")), int(time.time())
+        now = int(time.time())
         for second in range(now, now + 4):
             cache.write_bytes(cache.read_bytes().replace(second.to_bytes(4) + bytes(4), (now + 600).to_bytes(4) + bytes(4)))
         until("a ticket expires", has_expired)
         refuses("s behind this node's", stale, stale_token)
-    print("tickets that are altered, expired, repeated, or for another service or realm are refused")
+
+        cache.write_bytes(tickets_of_old_key)
+        assert log_in(address, new_context()) == 0
+        kdc.admin(f"ktremove -k {service_keytab} kafka/localhost old")
+        until("the node reads the keytab again", lambda: log_in(address, new_context()) == AUTHENTICATION_FAILED)
+        refuses("no key of the keytab opens", new_context())
+        ottla(f"topic list -b {local(address)} --command-config {own}")
+    print("tickets that are altered, expired, repeated, for a removed key, or for another service or realm are refused")
 
 
 def check_cluster(folder, kdc, ann):
@@ -254,7 +272,7 @@ def check_stored_settings(nodes, kdc, keytab, own, flags):
     controllers = ",".join(voter.partition("@")[2] for voter in nodes[0].settings["controller.quorum.voters"].split(","))
     key = "sasl.kerberos.principal.to.local.rules"
     ottla(f"kafka-configs --bootstrap-controller {controllers} --command-config {own} --alter --entity-type brokers --entity-name 1 --add-config {key}=[RULE:[2:$1_$2],DEFAULT]")
-    assert nodes[0].line("the old ones stay: .* would make them User:node_localhost")
+    assert nodes[0].line("settings cannot be used: .* would make them User:node_localhost")
     ottla(f"config unset --broker 1 {key} {flags}")
     assert "to the service node, and not" in ottla(f"config set --broker 1 sasl.kerberos.service.name=mistyped {flags}", code=1)
     copy = shutil.copy(keytab, keytab.with_suffix(".copy"))
@@ -265,7 +283,7 @@ def check_stored_settings(nodes, kdc, keytab, own, flags):
     alter = f"kafka-configs --bootstrap-controller {controllers} --command-config {own} --alter --entity-type brokers --entity-name 1"
     since = len(nodes[0].log)
     ottla(f"{alter} --add-config sasl.kerberos.service.name=mistyped,{key}=[RULE:[1:$1@$0](guest@.*)s/@.*//,DEFAULT]")
-    assert nodes[0].line("the old ones stay: .* to the service mistyped", since)
+    assert nodes[0].line("settings cannot be used: .* to the service mistyped", since)
     kdc.kinit(f"guest@{OTHER_REALM}", kdc.add(f"guest@{OTHER_REALM}"))
     first_broker = flags.split()[1].split(",")[0]
     assert log_in(first_broker, new_context(f"node/localhost@{REALM}")) == 0
