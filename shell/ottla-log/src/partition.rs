@@ -77,7 +77,6 @@ pub use purged::PURGED_AND_DAMAGED;
 pub(crate) use recovering::{EntryError, RecoveringLog, SyncedRecords};
 pub use role::LogDoubt;
 pub use scrub::SegmentScrub;
-pub(crate) use trimming::PlannedTrim;
 pub use view::ReadView;
 pub use warm::{FileRun, Sendable};
 

@@ -42,6 +42,16 @@ pub(crate) struct CheckpointCount {
     pub(crate) done: AtomicU64,
 }
 
+/// A log start offset within a segment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PlannedTrim {
+    pub(crate) start: i64,
+    /// `None` once nothing is left to do for this offset.
+    pub(crate) due: Option<ottla_env::MonoTime>,
+    /// The start had rested before it moved here.
+    pub(crate) rolls_at_once: bool,
+}
+
 /// State that the partitions, the flusher and the log cleaner share.
 #[derive(Debug, Default)]
 pub(crate) struct CleanerNotes {
@@ -50,7 +60,7 @@ pub(crate) struct CleanerNotes {
     /// Numbers of the partitions whose retention waits until the cleaner is done with them.
     pub(crate) expired: Mutex<BTreeSet<u64>>,
     /// The partitions whose log start offset lies within a segment, by their numbers.
-    pub(crate) trims: Mutex<BTreeMap<u64, crate::partition::PlannedTrim>>,
+    pub(crate) trims: Mutex<BTreeMap<u64, PlannedTrim>>,
     /// The cleaner cannot continue with some log until there is another checkpoint.
     pub(crate) is_waiting: AtomicBool,
     /// Whether the directory is closed. The cleaner holds this lock during each step, so a closed directory has no

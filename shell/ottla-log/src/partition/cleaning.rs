@@ -184,7 +184,7 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn roll_for_cleaner(&self, written: &mut Lazy<Unsynced>) -> Result<(), FlushError> {
         let state = self.state.lock();
         let is_due = is_cleanable(&state) && is_roll_due(&state, self.volume.env.wall_ms());
-        let has_deleted = self.is_active_partly_deleted(&state);
+        let has_deleted = self.is_roll_for_trim_due(&state);
         if !is_due && !has_deleted && (state.deleted || !self.is_last_damaged(&state)) {
             return Ok(());
         }
@@ -192,7 +192,7 @@ impl<E: Env> PartitionLog<E> {
         let now_ms = self.volume.env.wall_ms();
         drop(state);
         self.roll(base_offset, now_ms, written)?;
-        if has_deleted {
+        if has_deleted && self.state.lock().has_expired() {
             self.note_expired();
         }
         // Create the file now, because no write may follow. Its name preserves the log end offset if the folder is later read

@@ -8,48 +8,44 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_env::{Env, MonoTime};
+use ottla_env::Env;
 use ottla_protocol::Uuid;
 
 use super::{LogState, PartitionLog};
 use crate::error::DiskError;
 use crate::fault::RepairError;
 use crate::segment::{HeaderWalk, SegmentPart};
+use crate::volume::PlannedTrim;
 
-/// A log whose start keeps moving, like a repartition topic of Kafka Streams, soon loses the whole segment.
+/// A log whose start keeps moving, like a repartition topic of Kafka Streams, is neither rolled nor trimmed each time.
 const REST_MIN: Duration = Duration::from_secs(60);
 /// A larger rest is not copied. Otherwise a follower whose segments end at other offsets than its leader's would copy half a segment
 /// whenever retention deletes one.
 const KEPT_BYTES_MAX: u64 = 64 << 20;
 const FAILURE_PAUSE: Duration = Duration::from_secs(300);
 
-/// A log start offset within a segment.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PlannedTrim {
-    start: i64,
-    /// `None` once nothing is left to do for this offset.
-    due: Option<MonoTime>,
-}
-
 impl<E: Env> PartitionLog<E> {
-    /// Has the flusher write and roll the log at once, so that few later records share the segment.
-    pub(super) fn request_roll_after_deletion(&self, state: &mut LogState) {
+    /// Plans the trim. The first deletion after a rest also has the flusher roll the log at once, so that few later records share the
+    /// segment.
+    pub(super) fn note_deletion(&self, state: &mut LogState) {
         let start = state.offsets.local_log_start;
         let is_in_active = state.segments.list.last().is_none_or(|last| last.base_offset < start);
-        if is_in_active && self.owns_segments(state) {
+        if self.plan_trim(state).is_some_and(|plan| plan.rolls_at_once) && is_in_active {
             self.mark_dirty(state);
             self.volume.awaits_flush.store(true, Ordering::Release);
             self.volume.wal.flush_wanted.notify_one();
         }
     }
 
-    /// Whether the active segment has deleted records, and no more of them are to be written.
-    pub(super) fn is_active_partly_deleted(&self, state: &LogState) -> bool {
+    /// Whether the active segment must be rolled now, because it has deleted records.
+    pub(super) fn is_roll_for_trim_due(&self, state: &LogState) -> bool {
         let start = state.offsets.local_log_start;
         let active = state.segments.list.last();
         active.is_some_and(|active| active.base_offset < start && active.size > 0)
             && state.offsets.flushed_end >= start
-            && self.owns_segments(state)
+            && self.plan_trim(state).is_some_and(|plan| {
+                plan.rolls_at_once || plan.due.is_none_or(|due| due <= self.env().now())
+            })
     }
 
     /// Snapshots trim the metadata log, and a future replica follows its original.
@@ -58,28 +54,34 @@ impl<E: Env> PartitionLog<E> {
         is_own && state.is_configured && !state.deleted
     }
 
-    /// Keeps the plan in step with the log start offset, and returns whether the trim is due.
-    pub(super) fn plan_trim(&self, state: &LogState) -> bool {
+    /// Keeps the plan in step with the log start offset, and returns it.
+    pub(super) fn plan_trim(&self, state: &LogState) -> Option<PlannedTrim> {
         let start = state.offsets.local_log_start;
-        let is_within = state.segments.list.first().is_some_and(|first| first.base_offset < start);
-        // The tier takes segments as they are.
-        let is_tiered = state.config.tier.is_on || state.tier_start.is_some();
-        let mut plans = self.volume.cleaner.trims.lock();
-        if !is_within || is_tiered || !self.owns_segments(state) {
-            plans.remove(&self.number);
-            return false;
-        }
+        let is_within = state.segments.list.first().is_some_and(|first| first.base_offset < start)
+            || state.offsets.flushed_end < start;
+        // These records have only left the disk, and the tier still has them.
+        let is_evicted = state.tier_start.is_some_and(|tier_start| tier_start < start);
         let now = self.env().now();
-        let new = PlannedTrim { start, due: Some(now + REST_MIN) };
-        let plan = plans.entry(self.number).or_insert(new);
-        if plan.start != start {
-            *plan = new;
+        let mut plans = self.volume.cleaner.trims.lock();
+        let old = plans.remove(&self.number);
+        let is_recent = old.is_some_and(|old| old.due.is_some_and(|due| now < due));
+        if !is_within && !is_recent || is_evicted || !self.owns_segments(state) {
+            return None;
         }
-        plan.due.is_some_and(|due| due <= now) && state.cleaning.holds == 0
+        let new = PlannedTrim { start, due: Some(now + REST_MIN), rolls_at_once: !is_recent };
+        let plan = old.filter(|old| old.start == start).unwrap_or(new);
+        plans.insert(self.number, plan);
+        Some(plan)
     }
 
     pub(crate) fn is_trim_due(&self) -> bool {
-        self.plan_trim(&self.state.lock())
+        let mut state = self.state.lock();
+        if self.is_roll_for_trim_due(&state) {
+            self.request_checkpoint(&mut state);
+            return false;
+        }
+        let due = self.plan_trim(&state).and_then(|plan| plan.due);
+        due.is_some_and(|due| due <= self.env().now()) && state.cleaning.holds == 0
     }
 
     /// Trims the first segment. The next checkpoint puts the copy in use. Blocks.
@@ -93,7 +95,8 @@ impl<E: Env> PartitionLog<E> {
             outcome => outcome,
         };
         let due = outcome.is_err().then(|| self.env().now() + FAILURE_PAUSE);
-        self.volume.cleaner.trims.lock().insert(self.number, PlannedTrim { start, due });
+        let plan = PlannedTrim { start, due, rolls_at_once: false };
+        self.volume.cleaner.trims.lock().insert(self.number, plan);
         outcome
     }
 

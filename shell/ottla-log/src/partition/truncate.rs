@@ -359,10 +359,7 @@ impl<E: Env> PartitionLog<E> {
         let RetentionPlan { delete, roll_active, new_local_log_start } =
             plan(&facts, &bounds, now_ms, &state.config);
         if delete.is_empty() {
-            // The last process may have ended before it rolled the log.
-            if self.is_active_partly_deleted(&state) {
-                self.request_checkpoint(&mut state);
-            }
+            // The last process may have ended before it trimmed the log.
             self.plan_trim(&state);
             return Ok(0);
         }
@@ -470,8 +467,7 @@ impl<E: Env> PartitionLog<E> {
             self.note_expired();
         }
         if matches!(why, RemovalReason::DeleteRecords | RemovalReason::LeaderLogStart) {
-            self.request_roll_after_deletion(state);
-            self.plan_trim(state);
+            self.note_deletion(state);
         }
         Ok(DeletedRecords { log_start_offset: offset, lsn })
     }

@@ -1,5 +1,6 @@
 //! Goal: ten minutes after records were removed, no file of the data directory has their bytes.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,4 +154,27 @@ fn a_set_aside_log_goes_with_its_topic_unless_it_may_be_a_rescue() {
             assert_eq!((!dir.aside().is_empty(), !holders(&env).is_empty()), (stays, stays));
         });
     }
+}
+
+#[test]
+fn a_start_that_keeps_moving_rolls_once_and_is_trimmed_when_it_rests() {
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async move {
+        let dir = open(&env, FlushMode::Wal);
+        let log = dir.create_partition(&id("people", 1, 0), LogConfig::default()).unwrap();
+        let mut segments = BTreeSet::new();
+        for number in 1..=60 {
+            if number <= 20 {
+                append(&env, &dir, &log, MARKER).await;
+                log.delete_records_before(number).unwrap();
+            }
+            env.sleep(Duration::from_secs(15)).await;
+            dir.logs_to_trim().iter().for_each(|log| log.trim().unwrap());
+            segments.extend(files(&env, Path::new("/data/people-0")));
+        }
+        segments.retain(|path| path.extension().is_some_and(|end| end == "log"));
+        assert!((1..=3).contains(&segments.len()), "{segments:?}");
+        assert_eq!(holders(&env), [""; 0].map(PathBuf::from));
+    });
 }

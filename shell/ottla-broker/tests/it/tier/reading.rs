@@ -29,13 +29,13 @@ fn offsets_are_listed_as_in_kafka() {
         };
         site.create(&[]).await;
         site.write(3).await;
-        site.admin().delete_records(&site.partition(), 1).await.unwrap();
-        assert_eq!(listed(site).await, [1, 2, 1, -1, -1]);
+        assert_eq!(listed(site).await, [0, 2, 0, -1, -1]);
         site.set(&[TIERED]).await;
         site.sleep(2).await;
-        assert_eq!(listed(site).await, [1, 2, 1, -1, 1]);
+        assert_eq!(listed(site).await, [0, 2, 0, -1, 0]);
         site.write(19).await;
         site.until("all closed segments are uploaded", async || site.objects().len() == 5).await;
+        site.admin().delete_records(&site.partition(), 1).await.unwrap();
         site.sleep(1).await;
         assert_eq!(listed(site).await, [1, 21, 1, 19, 20]);
         site.set(&[EVICT_OLD]).await;
