@@ -97,6 +97,10 @@ impl FromStr for MaskedField {
         if path.split('.').any(str::is_empty) || path.contains(['*', '{']) {
             return Err("name a field such as email or customer.address".to_owned());
         }
+        if path.split_once('.').is_some_and(|(first, _)| [KEY_PATH, HEADERS_PATH].contains(&first))
+        {
+            return Err("kafka_key and kafka_headers are hidden whole; a field of the key needs only its own name, with ? if the value lacks it".to_owned());
+        }
         Ok(MaskedField { path, is_for_later: text.ends_with('?') })
     }
 }

@@ -27,7 +27,7 @@ pub enum TableChange {
         files: Vec<DataFile>,
         schema: TableSchema,
         position: TopicPosition,
-        properties: TableProperties,
+        properties: Box<TableProperties>,
     },
     /// One file takes the place of some recent files.
     Replace { replaced: Range<usize>, merged: DataFile },
@@ -72,7 +72,7 @@ impl TableState {
             TableChange::Replace { replaced, merged } => (replaced, vec![merged]),
             TableChange::Append { files, schema, position, properties } => {
                 metadata.position = position;
-                metadata.properties = properties;
+                metadata.properties = *properties;
                 if schema != *metadata.schema() {
                     metadata.schemas.push(schema);
                 }
@@ -193,7 +193,7 @@ mod tests {
                     files: (0..130).map(file).collect(),
                     schema: TableSchema::default(),
                     position: TopicPosition::default(),
-                    properties: TableProperties::default(),
+                    properties: Box::default(),
                 },
             };
             let commit = state.prepare(change, "/t", 0, version as u64 * 2);

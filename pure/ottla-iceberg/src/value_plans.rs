@@ -228,6 +228,13 @@ pub fn has_field(records: &PendingRecords, known: &KnownSchemas, path: &str) -> 
     [KEY_PATH, HEADERS_PATH].contains(&path) || in_schema || (0..records.count()).any(in_record)
 }
 
+/// The fields of each schema that the keys name. Of Protobuf, these are the first message's.
+pub(crate) fn key_fields(records: &PendingRecords, known: &KnownSchemas) -> Vec<ValueFields> {
+    let named = records.identifiers.iter().filter(|(part, _)| *part == RecordPart::Key);
+    let trees = named.filter_map(|named| known.get(named)?.as_ref().ok()?.type_tree(&[0]));
+    trees.filter_map(|tree| ValueFields::new(&tree).ok()).collect()
+}
+
 /// The fields of each schema that the values name.
 pub(crate) fn declared_fields(records: &PendingRecords, known: &KnownSchemas) -> Vec<ValueFields> {
     let trees = value_schemas(records, known)

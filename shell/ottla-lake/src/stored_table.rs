@@ -85,7 +85,7 @@ impl<'a, E: Env> StoredTable<'a, E> {
             files: Vec::new(),
             schema: self.state.metadata.schema().clone(),
             position,
-            properties,
+            properties: Box::new(properties),
         })
         .await?;
         if names::is_same_place(&location, &self.objects.location()) {

@@ -385,7 +385,14 @@ impl<'a, E: Env> TableWriter<'a, E> {
             self.history.deleted_at = None;
         }
         let count = files.len();
-        self.table.commit(TableChange::Append { files, schema, position, properties }).await?;
+        self.table
+            .commit(TableChange::Append {
+                files,
+                schema,
+                position,
+                properties: Box::new(properties),
+            })
+            .await?;
         self.history.has_applied_settings = true;
         self.history.has_checked_columns |= rows > 0;
         for note in notes {

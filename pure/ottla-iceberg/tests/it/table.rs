@@ -96,8 +96,12 @@ impl TestTable {
         self.empty_columns = encoder.empty_declared_columns();
         let RowEncoder { schema, properties, notes, .. } = encoder;
         self.notes = notes;
-        let change =
-            TableChange::Append { files, schema, position: Default::default(), properties };
+        let change = TableChange::Append {
+            files,
+            schema,
+            position: Default::default(),
+            properties: Box::new(properties),
+        };
         self.state = self.state.prepare(change, "/t", self.now_ms, 2 * version as u64).next;
         assert_eq!(
             TableMetadata::decode(version, &self.state.metadata.encode()).unwrap(),
