@@ -159,7 +159,7 @@ fn meaning(variable: &str) -> Meaning {
             Some(_) => Meaning::Key(key),
             None if OF_PROCESS.contains(&name) || name.starts_with("QUEUE_") => Meaning::Nothing,
             // As an unknown key, it keeps the node from starting without its authorizer.
-            None if name.starts_with("AUTHORIZER_") => Meaning::Key(key),
+            None if name.starts_with("AUTHORIZER") => Meaning::Key(key),
             None => Meaning::Ignored,
         };
     }

@@ -32,9 +32,6 @@ fn mistakes_are_found() {
 #[test]
 fn guards_without_effect_are_warnings_and_no_remarks() {
     for text in [
-        "principal.builder.class=a.B",
-        "listener.name.a.plain.sasl.server.callback.handler.class=a.B",
-        "create.topic.policy.class.name=a.B",
         "quota.producer.default=1",
         "super.users=User:a",
         "allow.everyone.if.no.acl.found=false",

@@ -112,13 +112,21 @@ async fn delete(admin: &Admin<OsEnv>, name: &str) -> CommandResult {
     // A user who logs in by other means has no password here, but may have delegation tokens.
     let unlisted =
         || UserListing { name: name.to_owned().into(), mechanisms: vec!["SCRAM-SHA-512"] };
-    let user = users.into_iter().find(|user| &*user.name == name).unwrap_or_else(unlisted);
-    match admin.delete_user(&user).await {
+    let listed = users.into_iter().find(|user| &*user.name == name);
+    let outcome = match listed {
+        Some(_) => "deleted",
+        None => {
+            "has no password here, and has lost her delegation tokens; if she logs in by other means, remove her ACLs too"
+        }
+    };
+    match admin.delete_user(&listed.unwrap_or_else(unlisted)).await {
         Err(error) if error.code() == Some(ErrorCode::ResourceNotFound) => {
-            return Err(Failure::NotFound(format!("there is no user {name:?}")));
+            let advice =
+                if name.starts_with("User:") { "; write the name without User:" } else { "" };
+            return Err(Failure::NotFound(format!("there is no user {name:?}{advice}")));
         }
         deleted => deleted?,
     }
-    output::print(&format!("{} deleted\n", output::escape_control(name)));
+    output::print(&format!("{} {outcome}\n", output::escape_control(name)));
     Ok(Exit::Done)
 }

@@ -152,7 +152,11 @@ fn config_check_fails_for_mistakes() {
             true,
             "would start",
         ),
-        ("ottla config check -s create.topic.policy.class.name=a.B", false, "a.B"),
+        (
+            "ottla config check -s create.topic.policy.class.name=a.B",
+            false,
+            "cannot load this Java class",
+        ),
         (
             "ottla config list --changed -s listener.name.a.sasl.oauthbearer.token.endpoint.url=https://a:b@c",
             true,

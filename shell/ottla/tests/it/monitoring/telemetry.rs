@@ -39,7 +39,8 @@ fn subscribed_metrics_are_shown_and_their_text_stays_text() {
          user=\"ANONYMOUS\",a_b=\"\\\"\\n\"}} 1.5\n",
         request.client_instance_id
     );
-    assert_eq!(node.get("/metrics/clients"), expected);
+    let page = node.get("/metrics/clients");
+    assert_eq!(page.split_once("# HELP ottla_metrics_withheld_series").unwrap().0, expected);
     assert_eq!(push(&node, &request), ErrorCode::ThrottlingQuotaExceeded);
     let last = PushTelemetryRequest { terminating: true, ..request };
     assert_eq!(
@@ -70,7 +71,7 @@ fn damaged_and_large_payloads_cost_no_more_than_the_limits() {
     (0..70).for_each(|_| assert_eq!(send(&many, 0), ErrorCode::None));
     let page = node.get("/metrics");
     let of_clients = node.get("/metrics/clients");
-    let shown = of_clients.lines().filter(|line| !line.starts_with('#')).count();
+    let shown = of_clients.lines().filter(|line| line.starts_with("kafka_client_")).count();
     assert_eq!(value(&page, "ottla_client_metrics_dropped_total") as usize + shown, 70 * 2000);
     assert_eq!(value(&page, r#"ottla_memory_bytes{purpose="client_metrics"}"#) as usize >> 20, 15);
 }
