@@ -48,8 +48,9 @@ pub(crate) struct PlannedTrim {
     pub(crate) start: i64,
     /// `None` once nothing is left to do for this offset.
     pub(crate) due: Option<ottla_env::MonoTime>,
-    /// The start had rested before it moved here.
-    pub(crate) rolls_at_once: bool,
+    /// The active segment is rolled at this size, so that its later records stay few enough to copy. 0 if the start had rested
+    /// before it moved here.
+    pub(crate) roll_bytes: u64,
 }
 
 /// State that the partitions, the flusher and the log cleaner share.

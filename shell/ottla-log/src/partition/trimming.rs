@@ -30,7 +30,7 @@ impl<E: Env> PartitionLog<E> {
     pub(super) fn note_deletion(&self, state: &mut LogState) {
         let start = state.offsets.local_log_start;
         let is_in_active = state.segments.list.last().is_none_or(|last| last.base_offset < start);
-        if self.plan_trim(state).is_some_and(|plan| plan.rolls_at_once) && is_in_active {
+        if self.plan_trim(state).is_some_and(|plan| plan.roll_bytes == 0) && is_in_active {
             self.mark_dirty(state);
             self.volume.awaits_flush.store(true, Ordering::Release);
             self.volume.wal.flush_wanted.notify_one();
@@ -40,11 +40,12 @@ impl<E: Env> PartitionLog<E> {
     /// Whether the active segment must be rolled now, because it has deleted records.
     pub(super) fn is_roll_for_trim_due(&self, state: &LogState) -> bool {
         let start = state.offsets.local_log_start;
-        let active = state.segments.list.last();
-        active.is_some_and(|active| active.base_offset < start && active.size > 0)
+        let Some(active) = state.segments.list.last() else { return false };
+        active.base_offset < start
+            && active.size > 0
             && state.offsets.flushed_end >= start
             && self.plan_trim(state).is_some_and(|plan| {
-                plan.rolls_at_once || plan.due.is_none_or(|due| due <= self.env().now())
+                active.size >= plan.roll_bytes || plan.due.is_none_or(|due| due <= self.env().now())
             })
     }
 
@@ -68,7 +69,9 @@ impl<E: Env> PartitionLog<E> {
         if !is_within && !is_recent || is_evicted || !self.owns_segments(state) {
             return None;
         }
-        let new = PlannedTrim { start, due: Some(now + REST_MIN), rolls_at_once: !is_recent };
+        let active_bytes = state.segments.list.last().map_or(0, |active| active.size);
+        let roll_bytes = if is_recent { active_bytes + KEPT_BYTES_MAX / 4 } else { 0 };
+        let new = PlannedTrim { start, due: Some(now + REST_MIN), roll_bytes };
         let plan = old.filter(|old| old.start == start).unwrap_or(new);
         plans.insert(self.number, plan);
         Some(plan)
@@ -95,7 +98,7 @@ impl<E: Env> PartitionLog<E> {
             outcome => outcome,
         };
         let due = outcome.is_err().then(|| self.env().now() + FAILURE_PAUSE);
-        let plan = PlannedTrim { start, due, rolls_at_once: false };
+        let plan = PlannedTrim { start, due, roll_bytes: 0 };
         self.volume.cleaner.trims.lock().insert(self.number, plan);
         outcome
     }

@@ -178,3 +178,30 @@ fn a_start_that_keeps_moving_rolls_once_and_is_trimmed_when_it_rests() {
         assert_eq!(holders(&env), [""; 0].map(PathBuf::from));
     });
 }
+
+#[test]
+fn a_second_deletion_rolls_before_the_later_records_are_too_many_to_copy() {
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async move {
+        let dir = DataDir::open(env.clone(), DataDirOptions::new(Path::new("/data"))).unwrap().0;
+        let log = dir.create_partition(&id("people", 1, 0), LogConfig::default()).unwrap();
+        for end in 1..=2 {
+            append(&env, &dir, &log, MARKER).await;
+            log.delete_records_before(end).unwrap();
+            env.sleep(Duration::from_secs(5)).await;
+        }
+        for _ in 0..80 {
+            append(&env, &dir, &log, &vec![1; 900_000]).await;
+            env.sleep(Duration::from_millis(400)).await;
+        }
+        for _ in 0..40 {
+            env.sleep(Duration::from_secs(15)).await;
+            dir.logs_to_trim().iter().for_each(|log| log.trim().unwrap());
+        }
+        let first = Path::new("/data/people-0/00000000000000000001.log");
+        let bytes = env.disk().read_file(first, 1 << 30).unwrap();
+        assert!(!bytes[..1000].windows(MARKER.len()).any(|some| some == MARKER));
+        assert_eq!(log.offsets().log_end, 82);
+    });
+}
