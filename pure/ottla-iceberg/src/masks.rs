@@ -28,7 +28,7 @@ pub struct FieldMasks {
     pub fields: BTreeMap<String, MaskKind>,
     /// Identifies the key of the hashes. Those of two keys would not match, so the table takes only one.
     pub key_check: Option<String>,
-    /// The names that the masked fields of Protobuf have had, by `MESSAGE=NUMBER`.
+    /// The names that the masked fields of Protobuf have had, by `MESSAGE=NUMBER`, after `key:` for a key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: BTreeMap<String, BTreeSet<String>>,
 }
@@ -100,6 +100,9 @@ impl FromStr for MaskedField {
         if path.split_once('.').is_some_and(|(first, _)| [KEY_PATH, HEADERS_PATH].contains(&first))
         {
             return Err("kafka_key and kafka_headers are hidden whole; a field of the key needs only its own name, with ? if the value lacks it".to_owned());
+        }
+        if path.split('.').next() == Some("kafka_value") {
+            return Err("a field of the value needs only its own name, such as email".to_owned());
         }
         Ok(MaskedField { path, is_for_later: text.ends_with('?') })
     }

@@ -17,7 +17,7 @@ use crate::parquet_schema;
 use crate::pending::{PendingRecord, PendingRecords};
 use crate::properties::TableProperties;
 use crate::schema::{KAFKA_LEAVES, KafkaLeaf, TIMESTAMPS_MS, TableSchema};
-use crate::value_plans::{KnownSchemas, PlanOrReason, ValuePlans, declared_fields, key_fields};
+use crate::value_plans::{KnownSchemas, PlanOrReason, ValuePlans, declared_fields};
 
 pub struct RowEncoder<'a> {
     records: &'a PendingRecords,
@@ -69,8 +69,10 @@ impl<'a> RowEncoder<'a> {
         hash_key: Option<&HashKey>,
     ) -> RowEncoder<'a> {
         if !properties.settings.masks.is_empty() {
-            properties.settings.masks.follow_renames(&declared_fields(records, known));
-            properties.settings.masks.follow_renames(&key_fields(records, known));
+            for part in [RecordPart::Value, RecordPart::Key] {
+                let fields = declared_fields(records, known, part);
+                properties.settings.masks.follow_renames(part, &fields);
+            }
         }
         let masks = MaskTree::new(&properties.settings.masks, hash_key);
         let mut evolution = SchemaEvolution {

@@ -63,7 +63,7 @@ impl ValuePlans {
         let mut placed = Vec::new();
         let mut has_json_columns = false;
         let mut has_json_schema = false;
-        for (key, parsed) in value_schemas(records, known) {
+        for (key, parsed) in schemas_of(records, known, RecordPart::Value) {
             let Some(tree) = parsed.type_tree(&key.1).or_else(|| parsed.named_json_types()) else {
                 continue;
             };
@@ -205,9 +205,11 @@ pub fn only_unknown_schemas<'a>(
 
 /// Whether a value or its schema has the field that a mask names. A misspelt name would leave the real field in the table.
 pub fn has_field(records: &PendingRecords, known: &KnownSchemas, path: &str) -> bool {
-    let in_schema = declared_fields(records, known).iter().any(|value| match value.is_record {
-        true => fields_have_path(&value.fields, path),
-        false => type_has_path(&value.fields[0].of, path),
+    let in_schema = declared_fields(records, known, RecordPart::Value).iter().any(|value| {
+        match value.is_record {
+            true => fields_have_path(&value.fields, path),
+            false => type_has_path(&value.fields[0].of, path),
+        }
     });
     let in_record = |index| {
         let record = records.get(index);
@@ -228,29 +230,27 @@ pub fn has_field(records: &PendingRecords, known: &KnownSchemas, path: &str) -> 
     [KEY_PATH, HEADERS_PATH].contains(&path) || in_schema || (0..records.count()).any(in_record)
 }
 
-/// The fields of each schema that the keys name. Of Protobuf, these are the first message's.
-pub(crate) fn key_fields(records: &PendingRecords, known: &KnownSchemas) -> Vec<ValueFields> {
-    let named = records.identifiers.iter().filter(|(part, _)| *part == RecordPart::Key);
-    let trees = named.filter_map(|named| known.get(named)?.as_ref().ok()?.type_tree(&[0]));
-    trees.filter_map(|tree| ValueFields::new(&tree).ok()).collect()
-}
-
-/// The fields of each schema that the values name.
-pub(crate) fn declared_fields(records: &PendingRecords, known: &KnownSchemas) -> Vec<ValueFields> {
-    let trees = value_schemas(records, known)
+/// The fields of each schema that the keys or the values name.
+pub(crate) fn declared_fields(
+    records: &PendingRecords,
+    known: &KnownSchemas,
+    part: RecordPart,
+) -> Vec<ValueFields> {
+    let trees = schemas_of(records, known, part)
         .into_iter()
         .filter_map(|(key, parsed)| parsed.type_tree(&key.1).or_else(|| parsed.named_json_types()));
     trees.filter_map(|tree| ValueFields::new(&tree).ok()).collect()
 }
 
-/// The schemas of the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.
-fn value_schemas<'a>(
+/// The schemas of the keys or the values, with Protobuf's message paths. They are in the order of their ids, so that the older of two types gets the plain name.
+fn schemas_of<'a>(
     records: &PendingRecords,
     known: &'a KnownSchemas,
+    part: RecordPart,
 ) -> BTreeMap<(SchemaIdentifier, Vec<i32>), &'a ParsedSchema> {
     let mut used = BTreeMap::new();
     let mut has_paths = false;
-    for named in records.identifiers.iter().filter(|(part, _)| *part == RecordPart::Value) {
+    for named in records.identifiers.iter().filter(|(own, _)| *own == part) {
         match known.get(named) {
             Some(Ok(parsed)) if parsed.format() == SchemaFormat::Protobuf => has_paths = true,
             Some(Ok(parsed)) => drop(used.insert((named.1, Vec::new()), parsed)),
@@ -259,8 +259,8 @@ fn value_schemas<'a>(
     }
     if has_paths {
         for index in 0..records.count() {
-            if let Some(framed) = records.get(index).framed(RecordPart::Value)
-                && let Some(Ok(parsed)) = known.get(&(RecordPart::Value, framed.identifier))
+            if let Some(framed) = records.get(index).framed(part)
+                && let Some(Ok(parsed)) = known.get(&(part, framed.identifier))
                 && let Ok((path, _)) = framed.split(parsed.format())
             {
                 used.insert((framed.identifier, path), parsed);

@@ -1,6 +1,6 @@
 //! The fields that a table omits or hashes.
 
-use ottla_iceberg::masks::{HashKey, MaskKind};
+use ottla_iceberg::masks::{HashKey, MaskKind, MaskedField};
 use ottla_schema::SchemaFormat::{Avro, Json, Protobuf};
 
 use crate::table::TestTable;
@@ -96,5 +96,12 @@ fn a_mask_follows_a_renamed_field() {
                 [format!("kafka_value_type=Order email={}", hash())]
             );
         }
+    }
+}
+
+#[test]
+fn a_path_that_would_hide_nothing_is_refused() {
+    for path in ["kafka_key.email?", "kafka_value.email?", "kafka_value", "a..b", "user.*"] {
+        assert!(path.parse::<MaskedField>().is_err(), "{path}");
     }
 }
