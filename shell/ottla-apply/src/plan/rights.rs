@@ -129,9 +129,9 @@ impl Plan {
                 (Ok(()), true) => {}
                 (Ok(()), false) => _ = self.add(Change::CreateAcl(acl.clone()), Some(location)),
                 (Err(fault), true) => self.notes.push(location.error(fault)),
-                (Err(fault), false) if is_spare_combination(acl, location) => {
-                    self.notes.push(location.error(fault))
-                }
+                (Err(fault), false) if is_spare_combination(acl, location) => self
+                    .notes
+                    .push(location.error(format_args!("{fault}, so this pair is left out"))),
                 (Err(fault), false) => {
                     self.errors.push(location.error(fault));
                     self.has_invalid_denial |= acl.permission == AclPermission::Deny;

@@ -129,8 +129,6 @@ impl RegistryFinder {
                 true => bootstrap_host(bootstrap).to_owned(),
                 false => bootstrap_host(&broker.address()).to_owned(),
             };
-            // A port without TLS may take no login, so a denial counts only if the broker's other ports fail too.
-            let mut denial = None;
             for url in urls_of(client, broker.id, &host).await {
                 if tried.contains(&url) {
                     continue;
@@ -144,11 +142,18 @@ impl RegistryFinder {
                             "{other}; --registry URL says where the right one is"
                         ))))
                     }
-                    Err(denied @ Failure::Denied(_)) => denial = denial.or(Some(denied)),
+                    // A user who may not read the broker's settings does not know its port with TLS, so try that of the chart.
+                    Err(Failure::Denied(text)) if text.contains(PLAINTEXT_LOGIN_KEY) => {
+                        let secure = self.at(&format!("https://{host}:{CHART_TLS_PORT}"))?;
+                        return match secure.check_cluster(client).await {
+                            Ok(None) => Ok(secure),
+                            _ => Err(Failure::Denied(format!("{text}; --registry URL names it"))),
+                        };
+                    }
+                    Err(denied @ Failure::Denied(_)) => return Err(denied),
                     Err(other) => failure = failure.or(Some(other)),
                 }
             }
-            denial.map_or(Ok(()), Err)?;
         }
         Err(failure.unwrap_or_else(|| {
             let advice = "set ottla.http.listen to an address with a port, or give --registry URL";
@@ -190,20 +195,19 @@ async fn schemas_topic_error(client: &Client<OsEnv>) -> CommandResult<i16> {
 
 const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
 const CHART_TLS_PORT: u16 = 9443;
+const PLAINTEXT_LOGIN_KEY: &str = "ottla.http.plaintext.login.enable";
 
-/// The URLs at which a broker may serve HTTP. A user who may not read its settings gets the default ports.
+/// The URLs at which a broker may serve HTTP. A user who may not read its settings gets the default port.
 async fn urls_of(client: &Client<OsEnv>, broker: i32, host: &str) -> Vec<String> {
     let settings =
         Admin::new(client.clone()).describe_configs(&Resource::Broker(Some(broker))).await;
     let settings = settings.unwrap_or_default();
     let value = |key: &str| settings.iter().find(|entry| entry.name == key)?.value.as_deref();
     let Some(listen) = value("ottla.http.listen").and_then(http_addresses) else {
-        let with_tls =
-            client.security().tls.as_ref().map(|_| format!("https://{host}:{CHART_TLS_PORT}"));
-        return [format!("http://{host}:{NODE_PORT}")].into_iter().chain(with_tls).collect();
+        return vec![format!("http://{host}:{NODE_PORT}")];
     };
-    let needs_tls = value("ottla.http.plaintext.login.enable") == Some("false")
-        && listen.iter().any(|address| address.has_tls);
+    let needs_tls =
+        value(PLAINTEXT_LOGIN_KEY) == Some("false") && listen.iter().any(|address| address.has_tls);
     let usable =
         listen.iter().filter(|address| address.port != 0 && (address.has_tls || !needs_tls));
     let own = usable.flat_map(|address| {
