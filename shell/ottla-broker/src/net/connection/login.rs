@@ -176,7 +176,8 @@ impl<E: Env> ClientConnection<E> {
         let Some(login) = &self.login else { return Ok(()) };
         let Some(basis) = login.session.basis() else { return Ok(()) };
         login.entry.iter().for_each(|entry| entry.set_basis(Some(basis.clone())));
-        let (config, image) = (self.node.config.get(), self.node.metadata.image());
+        let config = self.node.config.get();
+        let image = self.node.metadata.image();
         let holds = login_check(&config, self.node.config.keyring(), &image)(&basis);
         if holds { Ok(()) } else { Err(ConnectionEnd::LoginRevoked) }
     }
