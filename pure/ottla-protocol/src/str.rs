@@ -7,14 +7,12 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 
 use bytes::Bytes;
+use bytestring::ByteString;
 
 /// UTF-8 text in shared bytes. A decoded `Str` keeps its whole frame in memory: call [`Str::detach`] before storing one
 /// for longer than the request.
 #[derive(Clone, Default)]
-pub struct Str {
-    /// Always valid UTF-8: every constructor checks it or takes a `str`.
-    bytes: Bytes,
-}
+pub struct Str(ByteString);
 
 impl Str {
     /// The maximum number of bytes in a string of the protocol. A longer text can be sent only as an error message, which is
@@ -23,54 +21,56 @@ impl Str {
 
     /// Wraps text known at compile time, without an allocation.
     pub const fn from_static(text: &'static str) -> Self {
-        Self { bytes: Bytes::from_static(text.as_bytes()) }
+        Self(ByteString::from_static(text))
     }
 
     /// Copies `text` into memory of its own.
     pub fn copy_from(text: &str) -> Self {
-        Self { bytes: Bytes::copy_from_slice(text.as_bytes()) }
+        Self(ByteString::from(text))
     }
 
     /// Wraps `bytes` without copying them. Invalid UTF-8 becomes U+FFFD, as in Kafka, so that a client with a wrong encoding gets a
     /// response instead of a closed connection.
     pub fn from_utf8_lossy(bytes: Bytes) -> Self {
         match std::str::from_utf8(&bytes) {
-            Ok(_) => Self { bytes },
+            Ok(_) => Self(ByteString::try_from(bytes).expect("the bytes have just been checked")),
             Err(_) => Self::from(String::from_utf8_lossy(&bytes).into_owned()),
         }
     }
 
+    #[inline]
     pub fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.bytes).expect("a Str holds UTF-8 by construction")
+        &self.0
     }
 
     /// The bytes of the text, in the same shared memory.
     pub fn to_bytes(&self) -> Bytes {
-        self.bytes.clone()
+        self.0.as_bytes().clone()
     }
 
-    /// The bytes of the text, without the check that [`Str::as_str`] repeats.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.bytes
+        self.0.as_bytes()
     }
 
     /// Copies the text into memory of its own, so that the frame can be released.
     pub fn detach(&self) -> Self {
-        Self { bytes: Bytes::copy_from_slice(&self.bytes) }
+        Self::copy_from(self)
     }
 
     pub fn len(&self) -> usize {
-        self.bytes.len()
+        self.as_bytes().len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
+        self.as_bytes().is_empty()
     }
 }
 
 impl Deref for Str {
     type Target = str;
 
+    #[inline]
     fn deref(&self) -> &str {
         self.as_str()
     }
@@ -84,6 +84,7 @@ impl AsRef<str> for Str {
 
 /// Allows lookups with a `&str` in maps with `Str` keys. Hash and order below match those of `str`.
 impl Borrow<str> for Str {
+    #[inline]
     fn borrow(&self) -> &str {
         self.as_str()
     }
@@ -97,7 +98,7 @@ impl From<&'static str> for Str {
 
 impl From<String> for Str {
     fn from(text: String) -> Self {
-        Self { bytes: Bytes::from(text.into_bytes()) }
+        Self(ByteString::from(text))
     }
 }
 
@@ -120,8 +121,9 @@ impl From<Str> for String {
 }
 
 impl PartialEq for Str {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
-        self.bytes == other.bytes
+        self.as_bytes() == other.as_bytes()
     }
 }
 
@@ -129,19 +131,19 @@ impl Eq for Str {}
 
 impl PartialEq<str> for Str {
     fn eq(&self, other: &str) -> bool {
-        self.bytes == other.as_bytes()
+        self.as_bytes() == other.as_bytes()
     }
 }
 
 impl PartialEq<&str> for Str {
     fn eq(&self, other: &&str) -> bool {
-        self.bytes == other.as_bytes()
+        self.as_bytes() == other.as_bytes()
     }
 }
 
 impl PartialEq<String> for Str {
     fn eq(&self, other: &String) -> bool {
-        self.bytes == other.as_bytes()
+        self.as_bytes() == other.as_bytes()
     }
 }
 
@@ -152,8 +154,9 @@ impl PartialOrd for Str {
 }
 
 impl Ord for Str {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self.bytes.cmp(&other.bytes)
+        self.as_bytes().cmp(other.as_bytes())
     }
 }
 
