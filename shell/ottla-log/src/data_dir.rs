@@ -397,7 +397,7 @@ impl<E: Env> DataDir<E> {
     }
 
     /// Starts the write of entries that were appended with `defer_write`. The calling task writes them itself if the write is
-    /// small and the disk is fast. Otherwise the writer's thread does. [`DataDir::wait_durable`] reports errors.
+    /// small, the disk is fast, and no other task is appending. Otherwise the writer's thread does. [`DataDir::wait_durable`] reports errors.
     pub async fn commit(&self) {
         self.inner.volume.wal.commit().await;
     }

@@ -287,3 +287,39 @@ fn producers_with_large_appends_all_get_their_answers() {
     ottla_env::os::run(Some(2), scenario).unwrap();
     std::fs::remove_dir_all(path).unwrap();
 }
+
+/// Goal: a node with one network thread has group commit too. Method: all producers are ready before the first of them runs.
+#[test]
+fn producers_on_one_thread_share_their_writes() {
+    const PRODUCERS: u64 = 40;
+    let path = folder("one-thread");
+    let options = ottla_log::DataDirOptions::new(&path);
+    let scenario = |env: OsEnv| async move {
+        let (dir, _) = DataDir::open(env.clone(), options).unwrap();
+        let log = dir.create_partition(&id("orders", 1, 0), LogConfig::default()).unwrap();
+        let producer = |dir: DataDir<OsEnv>, log: std::sync::Arc<PartitionLog<OsEnv>>| async move {
+            let append = AppendOptions { defer_write: true, ..AppendOptions::client(0, 1000) };
+            let lsn = log.append(batch(&[b"order"], 1000), &append).unwrap().lsn;
+            dir.commit().await;
+            dir.wait_durable(lsn).await.unwrap();
+        };
+        producer(dir.clone(), log.clone()).await;
+        let (before, _) = dir.writes();
+        let start = {
+            let (env, dir, log) = (env.clone(), dir.clone(), log.clone());
+            async move {
+                let spawn = |_| env.spawn("producer", producer(dir.clone(), log.clone()));
+                for task in Vec::from_iter((0..PRODUCERS).map(spawn)) {
+                    task.await.unwrap();
+                }
+            }
+        };
+        env.spawn("producers", start).await.unwrap();
+        let writes = dir.writes().0 - before;
+        assert!(writes <= PRODUCERS / 4, "{writes} writes");
+        assert_eq!(log.offsets().high_watermark.unsigned_abs(), PRODUCERS + 1);
+        dir.close().await;
+    };
+    ottla_env::os::run(Some(1), scenario).unwrap();
+    std::fs::remove_dir_all(path).unwrap();
+}

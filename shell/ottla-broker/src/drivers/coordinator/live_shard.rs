@@ -432,12 +432,15 @@ impl<E: Env, M: CoordinatorMachine> LiveShard<E, M> {
     /// Writes the appended records to the disk, and sends the replies once the records that they depend on are committed.
     async fn finish(self: &Arc<Self>, replies: StepReplies<M>) {
         let ShardHandles { env, data_dirs, effects, .. } = &self.world;
-        // One write to the disk covers everything that was appended meanwhile, by this shard and by others.
-        data_dirs.commit().await;
+        let LedPartition { partition, commit_limit, .. } = &self.led;
+        // One write to the disk covers everything that was appended meanwhile, by this shard and by others. A heartbeat has no
+        // part in it.
+        if replies.appends.offset >= partition.log.offsets().high_watermark {
+            data_dirs.commit().await;
+        }
         if replies.answers.is_empty() && replies.effects.is_empty() {
             return;
         }
-        let LedPartition { partition, commit_limit, .. } = &self.led;
         let is_early = replies.answers.is_empty() && planted(Plant::MarkersBeforeDecision);
         let waited = match planted(Plant::GroupAnsweredEarly) || is_early {
             true => Ok(()),

@@ -102,11 +102,6 @@ impl<E: Env> ClientConnection<E> {
     /// Starts the group commit for the records that were appended since the last wait.
     pub(super) async fn commit(&mut self) {
         if std::mem::take(&mut self.uncommitted) {
-            // Yield first. The append has woken the fetches of followers, and one of them may have to run on this thread. If this
-            // thread wrote to the disk first, that follower's write would come after the leader's instead of in parallel.
-            if self.unacknowledged.back().is_some_and(|newest| !newest.is_replicated()) {
-                tokio::task::yield_now().await;
-            }
             // This thread may do the disk write itself, so time it as a wait for the disk.
             let is_watched = self.node.meters.waits.is_watched(self.active_at);
             let _wait = if is_watched { self.socket.meter.begin_disk_wait() } else { None };

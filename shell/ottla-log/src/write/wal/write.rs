@@ -4,8 +4,10 @@
 //! `files`, the task wakes the writer's thread if there are such entries. A task that finds `files` locked can therefore leave its
 //! entries to the others.
 //!
-//! The task that staged a small group also writes it, if the disk is fast. Waking the writer's thread would cost two switches
-//! between processors, and no other group could be written meanwhile anyway.
+//! A task that has staged a small group first yields, so that the other tasks that are ready on its thread can stage their entries.
+//! Without that, a node with one processor would have no group commit. If none has, and the disk is fast, the task writes the group
+//! itself, because waking the writer's thread would cost two switches between processors. Otherwise the writer's thread waits for
+//! the disk, while the network thread serves further requests.
 //!
 //! An entry is *staged* once it is in the buffers of the write-ahead log, which is before it is written.
 
@@ -46,6 +48,8 @@ pub(super) struct WriterSignals {
     pub(super) retry: Notify,
     /// The last write failed with a transient error. Only the writer's thread retries.
     stalled: AtomicBool,
+    /// A task has left its entries to the writer's thread, which has not been idle since.
+    is_called: AtomicBool,
     /// The writer waits for more appends until the log reaches this position. Commits below it need not wake the writer.
     awaited_lsn: AtomicU64,
 }
@@ -69,6 +73,7 @@ impl<E: Env> Wal<E> {
                 return;
             }
             if idle {
+                self.writer.is_called.store(false, Ordering::SeqCst);
                 self.writer.wake.notified().await;
                 continue;
             }
@@ -135,27 +140,54 @@ impl<E: Env> Wal<E> {
         self.linger.lock().note_wait(self.next_lsn() >= durable + enough);
     }
 
-    /// Starts the write of all staged entries. On a quick disk the caller writes them, otherwise the writer's thread.
+    /// Starts the write of all staged entries. A lone caller writes a few on a quick disk itself; see the module's text.
     pub(crate) async fn commit(self: &Arc<Self>) {
-        let staged = self.next_lsn().saturating_sub(self.durable());
-        if staged == 0 || self.is_stalled() {
+        let lsn = self.next_lsn();
+        if self.durable() >= lsn || self.is_stalled() {
             return;
         }
-        let is_small = staged <= SMALL_STEP_BYTES_MAX
-            || staged < INLINE_BYTES_MAX && !self.large_steps.lock().has_streams(self.durable());
-        if !is_small || !self.pace.is_quick() || planted(Plant::AckBeforeDurable) {
-            if self.next_lsn() >= self.writer.awaited_lsn.load(Ordering::SeqCst) {
-                self.writer.wake.notify_one();
-            }
+        if !self.may_write_inline() {
+            return self.leave_to_writer();
+        }
+        // Wakes the writer's thread even if this task is dropped during a wait.
+        let writer = WakeIfBehind(self);
+        // Every task yields, and the first that resumes acts. So no entry depends on a task whose next turn may be far away.
+        tokio::task::yield_now().await;
+        if self.durable() >= lsn {
+            // Later entries have tasks of their own.
+            return std::mem::forget(writer);
+        }
+        if self.is_stalled() {
             return;
         }
-        // Wakes the writer's thread even if this task is dropped during the pause.
-        let _writer = WakeIfBehind(self);
+        let has_company = self.flush == FlushMode::Wal && self.next_lsn() > lsn;
+        if has_company || !self.may_write_inline() {
+            std::mem::forget(writer);
+            return self.leave_to_writer();
+        }
         let began = self.env.now();
         self.env.disk_pause().await;
         if let Some(mut files) = self.files.try_lock() {
             // `write_step` handles its errors itself.
             let _outcome = self.timed_step(&mut files, began);
+        }
+    }
+
+    /// Whether the staged entries are few enough, and the disk is quick enough, for a write on a network thread, and no task has
+    /// left them to the writer's thread.
+    fn may_write_inline(&self) -> bool {
+        let staged = self.next_lsn().saturating_sub(self.durable());
+        let is_small = staged <= SMALL_STEP_BYTES_MAX
+            || staged < INLINE_BYTES_MAX && !self.large_steps.lock().has_streams(self.durable());
+        let is_writer_called = self.writer.is_called.load(Ordering::SeqCst);
+        is_small && !is_writer_called && self.pace.is_quick() && !planted(Plant::AckBeforeDurable)
+    }
+
+    /// Wakes the writer's thread, unless it lingers for more entries than are staged.
+    fn leave_to_writer(&self) {
+        self.writer.is_called.store(true, Ordering::SeqCst);
+        if self.next_lsn() >= self.writer.awaited_lsn.load(Ordering::SeqCst) {
+            self.writer.wake.notify_one();
         }
     }
 
