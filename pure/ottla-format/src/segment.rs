@@ -20,7 +20,8 @@ mod walk;
 
 pub use check::{CheckedWalk, DamagedPart, SegmentPart, contradicted_epoch};
 pub use read::{
-    BatchRun, BatchRunLimits, TimestampOffset, find_batch, find_timestamp, read_batches,
+    BatchRun, BatchRunLimits, TimestampOffset, find_batch, find_timestamp, find_timestamp_in,
+    read_batches,
 };
 pub use recover::{BatchWalk, RecoveredSegment, WalkedBatch, recover, scan};
 pub use walk::HeaderWalk;

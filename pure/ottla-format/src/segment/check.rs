@@ -109,6 +109,14 @@ impl CheckedWalk {
         Ok(Some((header, batch.slice(..size))))
     }
 
+    /// Whether the next part is a whole batch. The walk stays before it, and keeps what it has read.
+    pub fn is_at_whole(&mut self, source: &impl ReadAt) -> io::Result<bool> {
+        let before = (self.position, self.offsets.start, self.unconfirmed_epoch);
+        let is_whole = self.next_whole(source)?.is_some();
+        (self.position, self.offsets.start, self.unconfirmed_epoch) = before;
+        Ok(is_whole)
+    }
+
     /// The header at `at`, if its batch lies within the segment and between its neighbours.
     fn ordered_header(&mut self, source: &impl ReadAt, at: u64) -> io::Result<Option<BatchHeader>> {
         let Some(header) = self.header_at(source, at)? else { return Ok(None) };

@@ -139,16 +139,38 @@ pub fn find_timestamp(
         }
         let mut batch = vec![0; header.size_in_bytes()];
         source.read_exact_at(&mut batch, position)?;
-        let mut records = records(&header, &batch.into(), unpacked_bytes_max).map_err(invalid)?;
-        while let Some(record) = records.next_ref() {
-            let record = record.map_err(invalid)?;
-            if record.timestamp >= timestamp && record.offset >= from_offset {
-                return Ok(Some(TimestampOffset {
-                    timestamp: record.timestamp,
-                    offset: record.offset,
-                    leader_epoch: header.partition_leader_epoch,
-                }));
-            }
+        let found =
+            find_timestamp_in(&header, &batch.into(), timestamp, from_offset, unpacked_bytes_max)?;
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+/// Like [`find_timestamp`], in one batch.
+///
+/// # Errors
+/// `InvalidData` if its records cannot be read.
+pub fn find_timestamp_in(
+    header: &BatchHeader,
+    batch: &Bytes,
+    timestamp: i64,
+    from_offset: i64,
+    unpacked_bytes_max: usize,
+) -> io::Result<Option<TimestampOffset>> {
+    if header.max_timestamp < timestamp || header.last_offset() < from_offset {
+        return Ok(None);
+    }
+    let mut records = records(header, batch, unpacked_bytes_max).map_err(invalid)?;
+    while let Some(record) = records.next_ref() {
+        let record = record.map_err(invalid)?;
+        if record.timestamp >= timestamp && record.offset >= from_offset {
+            return Ok(Some(TimestampOffset {
+                timestamp: record.timestamp,
+                offset: record.offset,
+                leader_epoch: header.partition_leader_epoch,
+            }));
         }
     }
     Ok(None)

@@ -215,9 +215,9 @@ impl<E: Env> PartitionLog<E> {
                 && header.last_offset() == entry.offset
                 && header.base_offset <= offset
             {
-                let walk = || self.walk_from(position, header.base_offset..view.end);
-                if matches!(walk().next_whole(source), Ok(Some(_))) {
-                    return Ok(walk());
+                let mut walk = self.walk_from(position, header.base_offset..view.end);
+                if matches!(walk.is_at_whole(source), Ok(true)) {
+                    return Ok(walk);
                 }
             }
             (before, step) =
@@ -231,7 +231,7 @@ impl<E: Env> PartitionLog<E> {
         self.walk_from(0, view.record.base_offset..view.end)
     }
 
-    fn walk_from(&self, position: u64, offsets: Range<i64>) -> CheckedWalk {
+    pub(super) fn walk_from(&self, position: u64, offsets: Range<i64>) -> CheckedWalk {
         CheckedWalk::new(position, offsets, self.state.lock().derived.epochs.entries().to_vec())
     }
 

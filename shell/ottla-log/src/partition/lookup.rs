@@ -10,14 +10,15 @@ use ottla_plant::{Plant, planted};
 use ottla_protocol::records::{BatchError, BatchHeader, batches, records};
 
 use super::PartitionLog;
-use super::cold::{SegmentView, io_error, note_read_ahead, view_in};
-use super::damaged::{SalvagedOf, unreadable};
+use super::cold::{SegmentView, io_error, read_ahead_end, view_in};
+use super::damaged::unreadable;
 use crate::fault::ReadError;
 use crate::options::{ReadOptions, TimestampedOffset};
-use crate::read::index::{FileView, TimeEntry, TimeIndex};
+use crate::read::index::{FileView, ReadAt, TimeEntry, TimeIndex};
+use crate::read::open_file::OpenFile;
 use crate::read::salvage::SalvagedFile;
 use crate::segment::names::SegmentFileKind;
-use crate::segment::{SegmentPart, TimestampOffset, find_timestamp};
+use crate::segment::{HeaderWalk, TimestampOffset, find_timestamp, find_timestamp_in};
 
 /// Limit for a decompressed batch.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
@@ -159,54 +160,44 @@ impl<E: Env> PartitionLog<E> {
         timestamp: i64,
         from: i64,
     ) -> Result<Option<TimestampOffset>, ReadError> {
-        let path = self.log_path(view.record.base_offset);
-        let source =
-            SalvagedFile::new(self.open_file(view, SegmentFileKind::Log), view.record.size);
-        let source = source.map_err(|error| io_error(&path, &error.source))?;
+        let path = || self.log_path(view.record.base_offset);
+        let failed = |error| io_error(&path(), &error);
+        let opened = self.open_file(view, SegmentFileKind::Log);
+        let file = opened.as_ref().ok().cloned();
+        let source = SalvagedFile::new(opened, view.record.size);
+        let source = source.map_err(|error| failed(error.source))?;
         let entry = self.time_hint(view, timestamp)?;
         let helps = entry.offset > from.max(view.record.base_offset);
-        let hint =
-            if helps && self.matches_batch(view, entry, &source)? { entry.offset } else { from };
-        let mut walk = self.walk_near(view, hint, &source)?.reading(SEARCH_BYTES);
-        if let Ok(file) = self.open_file(view, SegmentFileKind::Log) {
-            note_read_ahead(&file, walk.position(), SEARCH_BYTES, view.record.size);
+        let indexed = self.index_entry(view, if helps { entry.offset } else { from })?;
+        if let Some(file) = &file {
+            forget_read_ahead(file, indexed.position.into(), view.record.size);
         }
-        while let Some(part) = walk.next_part(&source).map_err(|error| io_error(&path, &error))? {
-            let batch = match self.readable(view, part, &source) {
-                Ok((_, batch)) => batch,
+        let passed = if helps { batch_end(&source, indexed.position.into(), entry) } else { None };
+        let (hint, mut walk) = match passed {
+            Some((position, next_offset)) => {
+                let mut walk =
+                    self.walk_from(position, next_offset..view.end).reading(SEARCH_BYTES);
+                // No checksum has confirmed the length of the entry's batch, so only a whole batch proves this position.
+                if !walk.is_at_whole(&source).map_err(failed)? {
+                    walk = self.walk_near(view, entry.offset, &source)?.reading(SEARCH_BYTES);
+                }
+                (entry.offset, walk)
+            }
+            None => (from, self.walk_near(view, from, &source)?.reading(SEARCH_BYTES)),
+        };
+        while let Some(part) = walk.next_part(&source).map_err(failed)? {
+            let (header, batch) = match self.readable(view, part, &source) {
+                Ok(readable) => readable,
                 Err(offsets) if offsets.end <= hint => continue,
                 // The record may be among the damaged ones.
-                Err(offsets) => return Err(unreadable(path, &offsets, source.failure())),
+                Err(offsets) => return Err(unreadable(path(), &offsets, source.failure())),
             };
-            let found = find_timestamp(&batch[..], 0, timestamp, from, UNPACKED_BYTES_MAX);
-            if let Some(found) = found.map_err(|error| io_error(&path, &error))? {
+            let found = find_timestamp_in(&header, &batch, timestamp, from, UNPACKED_BYTES_MAX);
+            if let Some(found) = found.map_err(failed)? {
                 return Ok(Some(found));
             }
         }
         Ok(None)
-    }
-
-    /// Whether a time index entry matches the batch at its offset. This check is needed because the index has no checksum.
-    fn matches_batch(
-        &self,
-        view: &SegmentView,
-        entry: TimeEntry,
-        source: &SalvagedOf<E>,
-    ) -> Result<bool, ReadError> {
-        let failed = |error| io_error(&self.log_path(view.record.base_offset), &error);
-        let mut walk = self.walk_near(view, entry.offset, source)?.reading(SEARCH_BYTES);
-        while let Some(part) = walk.next_part(source).map_err(failed)? {
-            match part {
-                SegmentPart::Whole(header, _) if header.last_offset() >= entry.offset => {
-                    return Ok(header.max_timestamp == entry.timestamp);
-                }
-                // The batch is damaged, so the entry cannot be checked. Accept it: the search that follows runs into the damage and
-                // reports it.
-                SegmentPart::Damaged(part) if part.offsets.end > entry.offset => return Ok(true),
-                _ => {}
-            }
-        }
-        Ok(false)
     }
 
     /// Looks up the time index for a place to start the search. The entry is at or before the first record with `timestamp`.
@@ -255,6 +246,32 @@ impl<E: Env> PartitionLog<E> {
             // The batch's only matching records lie before `from`, so continue the search after this batch.
             from = next;
         }
+    }
+}
+
+/// The position and the offset after the batch of a time index entry, whose records are all too old for the search. `None` unless
+/// the batch's header confirms the entry, because the index has no checksum. The headers are read from `start` on.
+fn batch_end(source: &impl ReadAt, start: u64, entry: TimeEntry) -> Option<(u64, i64)> {
+    let mut walk = HeaderWalk::short(source, start);
+    loop {
+        let (position, header) = walk.next_batch().ok()??;
+        if header.last_offset() >= entry.offset {
+            let is_confirmed =
+                header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp;
+            let end = position + header.size_in_bytes() as u64;
+            return is_confirmed.then_some((end, header.next_offset()));
+        }
+    }
+}
+
+/// Call this before a search reads at `position`. Unless it finds checked bytes in the page cache, the kernel may read ahead from
+/// the disk, and those bytes must be checked again. Asking the kernel about all of them would take longer than the search.
+fn forget_read_ahead<F: ottla_env::File>(file: &OpenFile<F>, position: u64, size: u64) {
+    let read = position..(position + 2 * SEARCH_BYTES as u64).min(size);
+    if !read.is_empty()
+        && !(file.is_checked(&read) && file.is_cached(position, read.end - position))
+    {
+        file.forget_checked(position..read_ahead_end(position, SEARCH_BYTES));
     }
 }
 

@@ -42,25 +42,50 @@ impl<E: Env> HostedPartition<E> {
 
     /// Finds the first record below `upper` whose timestamp is at least `timestamp`, or with `None` the record with the largest
     /// timestamp. Waits for the disk and for the object store.
-    pub async fn search(
-        &self,
+    pub async fn search(&self, env: &E, timestamp: Option<i64>, upper: i64) -> SearchOutcome {
+        if self.log.offsets().has_tiered() {
+            return self.search_with_tier(timestamp, upper).await;
+        }
+        let mut outcomes = Self::search_each(env, &[(self, timestamp, upper)]).await;
+        outcomes.pop().expect("each search has an outcome")
+    }
+
+    /// Like [`HostedPartition::search`], for many partitions without tiered records. Several share one job of the blocking pool,
+    /// because the change of threads takes longer than a search in the page cache.
+    pub async fn search_each(
         env: &E,
-        timestamp: Option<i64>,
-        upper: i64,
-    ) -> Result<Option<TimestampedOffset>, ErrorCode> {
-        let limit = &self.replica.node_wide.searches;
-        if !self.log.offsets().has_tiered() {
-            let log = Arc::clone(&self.log);
-            let found = limit.run(env, move || match timestamp {
-                None => log.max_timestamp_offset(upper),
-                Some(timestamp) => log.offset_for_timestamp(timestamp, upper),
-            });
-            let found = found.await?;
-            // If the log has tiered records now, its first segments were removed from the disk during the search. Search again.
-            if !self.log.offsets().has_tiered() {
-                return found.map_err(|error| error.kafka_code());
+        searches: &[(&Self, Option<i64>, i64)],
+    ) -> Vec<SearchOutcome> {
+        let mut outcomes = Vec::with_capacity(searches.len());
+        for searches in searches.chunks(SEARCHES_OF_A_JOB) {
+            let mut logs = Vec::with_capacity(searches.len());
+            for (partition, timestamp, upper) in searches {
+                logs.push((Arc::clone(&partition.log), *timestamp, *upper));
+            }
+            let job = move || {
+                Vec::from_iter(logs.into_iter().map(|(log, timestamp, upper)| {
+                    let found = match timestamp {
+                        None => log.max_timestamp_offset(upper),
+                        Some(timestamp) => log.offset_for_timestamp(timestamp, upper),
+                    };
+                    found.map_err(|error| error.kafka_code())
+                }))
+            };
+            let found = searches[0].0.replica.node_wide.searches.run(env, job).await;
+            let found = found.unwrap_or_else(|error| vec![Err(error); searches.len()]);
+            for (&(partition, timestamp, upper), found) in searches.iter().zip(found) {
+                // If the log has tiered records now, its first segments were removed from the disk during the search. Search again.
+                outcomes.push(match partition.log.offsets().has_tiered() {
+                    true => Box::pin(partition.search_with_tier(timestamp, upper)).await,
+                    false => found,
+                });
             }
         }
+        outcomes
+    }
+
+    async fn search_with_tier(&self, timestamp: Option<i64>, upper: i64) -> SearchOutcome {
+        let limit = &self.replica.node_wide.searches;
         let tier = self.tier().ok_or(ErrorCode::KafkaStorageError)?;
         match timestamp {
             None => tier.max_timestamp_offset(&self.log, upper, limit).await,
@@ -68,3 +93,8 @@ impl<E: Env> HostedPartition<E> {
         }
     }
 }
+
+type SearchOutcome = Result<Option<TimestampedOffset>, ErrorCode>;
+
+/// Other requests wait for at most this many searches of one that names thousands of partitions.
+const SEARCHES_OF_A_JOB: usize = 8;

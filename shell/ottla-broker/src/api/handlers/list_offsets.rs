@@ -8,7 +8,7 @@
 //!   a later version.
 //! - Answers that need the tier are found together, within `remote.list.offsets.request.timeout.ms` or the request's own limit.
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,31 +59,36 @@ pub(crate) async fn handle<E: Env>(
     let reads_committed = request.isolation_level == 1;
     let is_consumer = request.replica_id == CONSUMER;
     let wants_leader = request.replica_id != DEBUGGER;
-    let duplicates = duplicates(&request);
+    let mut duplicates = duplicates(&request);
     let mut response = ListOffsetsResponse::default();
     if TrafficReport::is_asked(&request.unknown_tagged_fields) {
         response.unknown_tagged_fields.push(traffic::report(node, context).field());
     }
+    let mut local = Vec::new();
     let mut tiered = Vec::new();
-    for topic in &request.topics {
+    for (entry, topic) in request.topics.iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        let mut answers = HashSet::new();
         for asked in &topic.partitions {
-            if !answers.insert(asked.partition_index) {
-                continue;
-            }
-            let outcome = if duplicates.contains(&(&topic.name, asked.partition_index)) {
+            let duplicate = duplicates.get_mut(&(&topic.name, asked.partition_index));
+            let outcome = if let Some(answered_in) = duplicate {
+                if answered_in.replace(entry) == Some(entry) {
+                    continue;
+                }
                 Err(ErrorCode::InvalidRequest)
             } else if is_unsupported(asked.timestamp, context.version) {
                 Err(ErrorCode::UnsupportedVersion)
             } else {
                 let reader = OffsetReader { is_consumer, wants_leader, reads_committed };
-                find(node, &topic.name, asked, &reader, context.version).await
+                find(node, &topic.name, asked, &reader, context.version)
             };
             let outcome = outcome.map(|found| match found {
                 OffsetAnswer::Known(found) => found,
+                OffsetAnswer::OnDisk(search) => {
+                    local.push(((entry, partitions.len()), search));
+                    NOT_FOUND
+                }
                 OffsetAnswer::InTier(search) => {
-                    tiered.push(((response.topics.len(), partitions.len()), search));
+                    tiered.push(((entry, partitions.len()), search));
                     NOT_FOUND
                 }
             });
@@ -92,6 +97,13 @@ pub(crate) async fn handle<E: Env>(
         let name = topic.name.clone();
         let topic = ListOffsetsTopicResponse { name, partitions, ..Default::default() };
         response.topics.push(topic);
+    }
+    let searches = Vec::from_iter(local.iter().map(|(_, search)| search.arguments()));
+    let outcomes = HostedPartition::search_each(&node.env, &searches).await;
+    for (((topic, at), _), outcome) in local.iter().zip(outcomes) {
+        let answer = &mut response.topics[*topic].partitions[*at];
+        let outcome = outcome.map(|found| found.unwrap_or(NOT_FOUND));
+        *answer = answered(answer.partition_index, outcome, context.version);
     }
     let usual_ms = node.config.get().remote.list_offsets_timeout_ms;
     let limit_ms = if request.timeout_ms > 0 { request.timeout_ms.into() } else { usual_ms };
@@ -110,11 +122,12 @@ pub(crate) async fn handle<E: Env>(
 
 enum OffsetAnswer<E: Env> {
     Known(TimestampedOffset),
-    InTier(TierSearch<E>),
+    OnDisk(OffsetSearch<E>),
+    InTier(OffsetSearch<E>),
 }
 
-/// An offset search that may have to wait for the object store.
-struct TierSearch<E: Env> {
+/// An offset search that may have to wait for the disk or the object store.
+struct OffsetSearch<E: Env> {
     partition: Arc<HostedPartition<E>>,
     timestamp: i64,
     upper: i64,
@@ -122,12 +135,17 @@ struct TierSearch<E: Env> {
     may_wait: bool,
 }
 
-impl<E: Env> TierSearch<E> {
+impl<E: Env> OffsetSearch<E> {
+    /// The arguments of [`HostedPartition::search`].
+    fn arguments(&self) -> (&HostedPartition<E>, Option<i64>, i64) {
+        (&self.partition, (self.timestamp != MAX_TIMESTAMP).then_some(self.timestamp), self.upper)
+    }
+
     async fn run(&self, env: &E) -> Result<TimestampedOffset, ErrorCode> {
-        let partition = &self.partition;
+        let (partition, timestamp, upper) = self.arguments();
         let failed = ErrorCode::KafkaStorageError;
         if !matches!(self.timestamp, LATEST_TIERED | EARLIEST_PENDING_UPLOAD) {
-            return look_up(env, partition, self.timestamp, self.upper).await;
+            return Ok(partition.search(env, timestamp, upper).await?.unwrap_or(NOT_FOUND));
         }
         let tier = partition.tier().ok_or(failed)?;
         let newest = match self.may_wait {
@@ -147,13 +165,21 @@ impl<E: Env> TierSearch<E> {
     }
 }
 
-/// The partitions that the request names more than once.
-fn duplicates(request: &ListOffsetsRequest) -> HashSet<(&Str, i32)> {
-    let mut seen = HashSet::new();
-    let asked = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index))
-    });
-    asked.filter(|asked| !seen.insert(*asked)).collect()
+/// The partitions that the request names more than once. Each gets one answer in each entry of its topic, and the value is for the
+/// last entry that has it.
+fn duplicates(request: &ListOffsetsRequest) -> BTreeMap<(&Str, i32), Option<usize>> {
+    let mut topics = Vec::from_iter(&request.topics);
+    topics.sort_unstable_by_key(|topic| &topic.name);
+    let mut duplicates = BTreeMap::new();
+    for entries in topics.chunk_by(|one, other| one.name == other.name) {
+        let asked = entries.iter().flat_map(|topic| &topic.partitions);
+        let mut indexes = Vec::from_iter(asked.map(|asked| asked.partition_index));
+        indexes.sort_unstable();
+        for pair in indexes.windows(2).filter(|pair| pair[0] == pair[1]) {
+            duplicates.insert((&entries[0].name, pair[0]), None);
+        }
+    }
+    duplicates
 }
 
 /// The kind of client. Only consumers are limited to the high watermark.
@@ -177,7 +203,7 @@ fn is_unsupported(timestamp: i64, version: i16) -> bool {
     version < since
 }
 
-async fn find<E: Env>(
+fn find<E: Env>(
     node: &Arc<Node<E>>,
     topic: &Str,
     asked: &ListOffsetsPartition,
@@ -216,17 +242,24 @@ async fn find<E: Env>(
         }
         _ => offsets.has_tiered(),
     };
+    let timestamp = asked.timestamp;
+    let may_wait = reader.is_consumer;
     if needs_tier {
-        let timestamp = asked.timestamp;
-        let may_wait = reader.is_consumer;
-        return Ok(OffsetAnswer::InTier(TierSearch { partition, timestamp, upper, may_wait }));
+        return Ok(OffsetAnswer::InTier(OffsetSearch { partition, timestamp, upper, may_wait }));
     }
-    Ok(OffsetAnswer::Known(match asked.timestamp {
+    Ok(OffsetAnswer::Known(match timestamp {
         LATEST => TimestampedOffset { offset: upper, timestamp: NONE, leader_epoch },
         EARLIEST => position(&partition, partition.log_start_offset()?),
         EARLIEST_LOCAL => position(&partition, offsets.local_log_start_offset.get()),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => NOT_FOUND,
-        timestamp => look_up(&node.env, &partition, timestamp, upper).await?,
+        _ => {
+            return Ok(OffsetAnswer::OnDisk(OffsetSearch {
+                partition,
+                timestamp,
+                upper,
+                may_wait,
+            }));
+        }
     }))
 }
 
@@ -239,17 +272,6 @@ fn position<E: Env>(partition: &HostedPartition<E>, offset: i64) -> TimestampedO
 /// Whether the response depends on the high watermark.
 fn depends_on_high_watermark(timestamp: i64) -> bool {
     timestamp == LATEST || timestamp == MAX_TIMESTAMP || timestamp >= 0
-}
-
-/// Searches the records. May read from the disk and from the tier.
-async fn look_up<E: Env>(
-    env: &E,
-    partition: &HostedPartition<E>,
-    timestamp: i64,
-    upper: i64,
-) -> Result<TimestampedOffset, ErrorCode> {
-    let wanted = Some(timestamp).filter(|timestamp| *timestamp != MAX_TIMESTAMP);
-    Ok(partition.search(env, wanted, upper).await?.unwrap_or(NOT_FOUND))
 }
 
 /// The leader epoch of the record at `offset`: the lowest epoch that ends after it.
