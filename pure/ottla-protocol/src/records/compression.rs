@@ -5,8 +5,6 @@ mod lz4;
 mod snappy;
 mod zstd;
 
-use std::io::Read;
-
 use bytes::Bytes;
 
 use crate::records::batch_error::BatchError;
@@ -71,9 +69,7 @@ pub fn decompress(
     match codec {
         Compression::None if input.len() > max_output => Err(BatchError::TooLarge { max_output }),
         Compression::None => Ok(Bytes::copy_from_slice(input)),
-        Compression::Gzip => gzip::decompress(input, max_output).map(Bytes::from),
-        Compression::Snappy => snappy::decompress(input, max_output).map(Bytes::from),
-        Compression::Lz4 | Compression::Zstd => {
+        _ => {
             let mut unpacker = Unpacker::default();
             let length = unpacker.fill(codec, input, max_output, FrameSource::Log)?;
             unpacker.buffer.truncate(length);
@@ -103,7 +99,7 @@ impl Unpacker {
         max_output: usize,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<T, BatchError> {
-        if !matches!(codec, Compression::Lz4 | Compression::Zstd) {
+        if codec == Compression::None {
             return decompress(codec, input, max_output).map(|bytes| read(&bytes));
         }
         let length = self.fill(codec, input, max_output, FrameSource::Producer);
@@ -123,6 +119,8 @@ impl Unpacker {
         source: FrameSource,
     ) -> Result<usize, BatchError> {
         match codec {
+            Compression::Gzip => gzip::decompress(input, max_output, &mut self.buffer),
+            Compression::Snappy => snappy::decompress(input, max_output, &mut self.buffer),
             Compression::Lz4 => lz4::decompress(input, max_output, source, &mut self.buffer),
             _ => self.zstd.decompress(input, max_output, &mut self.buffer),
         }
@@ -144,21 +142,12 @@ fn up_to(buffer: &mut Vec<u8>, end: usize) -> &mut [u8] {
     &mut buffer[..end]
 }
 
-/// Reads `source` to its end, but at most `max_output` bytes.
-fn read_limited(
-    codec: Compression,
-    mut source: impl Read,
-    input_len: usize,
-    max_output: usize,
-) -> Result<Vec<u8>, BatchError> {
-    const STEP: usize = 64 << 10;
-    let mut output = Vec::with_capacity(input_len.saturating_mul(3).min(max_output).min(STEP));
-    let mut limited = source.by_ref().take(max_output as u64 + 1);
-    match limited.read_to_end(&mut output) {
-        Ok(_) if output.len() > max_output => Err(BatchError::TooLarge { max_output }),
-        Ok(_) => Ok(output),
-        Err(_) => Err(BatchError::Corrupt(codec)),
-    }
+/// The room for a decoder that has written `done` bytes to `buffer`, and cannot tell how many follow. It reaches one byte past
+/// `max_output` at most, which shows that the output is too large.
+fn with_room(buffer: &mut Vec<u8>, done: usize, max_output: usize) -> &mut [u8] {
+    const STEP_MIN: usize = 16 << 10;
+    let end = if done < buffer.len() { buffer.len() } else { done + done.max(STEP_MIN) };
+    up_to(buffer, end.min(max_output.saturating_add(1)))
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! gzip as in Java's streams: several members in a row form one stream. It ends at the first byte that begins no
 //! member.
 
-use std::io::Write;
+use std::io::{Read, Write};
 
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 
-use super::{Compression, read_limited};
+use super::{Compression, with_room};
 use crate::records::batch_error::BatchError;
 
 pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, BatchError> {
@@ -19,20 +19,32 @@ pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, Batc
     written.map_err(|_| BatchError::Corrupt(Compression::Gzip))
 }
 
-pub(super) fn decompress(input: &[u8], max_output: usize) -> Result<Vec<u8>, BatchError> {
+/// Writes all members to the start of `output`, and returns the number of bytes.
+pub(super) fn decompress(
+    input: &[u8],
+    max_output: usize,
+    output: &mut Vec<u8>,
+) -> Result<usize, BatchError> {
     let mut member = GzDecoder::new(input);
-    let mut output = read_limited(Compression::Gzip, &mut member, input.len(), max_output)?;
+    let mut done = 0;
     loop {
+        let read = member.read(&mut with_room(output, done, max_output)[done..]);
+        let count = read.map_err(|_| BatchError::Corrupt(Compression::Gzip))?;
+        done += count;
+        if done > max_output {
+            return Err(BatchError::TooLarge { max_output });
+        }
+        if count > 0 {
+            continue;
+        }
         let rest = member.into_inner();
+        // A decoder clears its window of 32 KiB first, so none is made for the usual end.
+        if rest.is_empty() {
+            return Ok(done);
+        }
         member = GzDecoder::new(rest);
         if member.header().is_none() {
-            return Ok(output);
+            return Ok(done);
         }
-        let left = max_output - output.len();
-        let more = read_limited(Compression::Gzip, &mut member, rest.len(), left);
-        output.extend(more.map_err(|error| match error {
-            BatchError::TooLarge { .. } => BatchError::TooLarge { max_output },
-            other => other,
-        })?);
     }
 }

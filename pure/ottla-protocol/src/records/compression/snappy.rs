@@ -7,7 +7,7 @@
 
 use snap::raw::{Decoder, Encoder, decompress_len};
 
-use super::Compression;
+use super::{Compression, up_to};
 use crate::records::batch_error::BatchError;
 
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
@@ -33,12 +33,16 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, BatchError> {
     Ok(output)
 }
 
-pub(super) fn decompress(input: &[u8], max_output: usize) -> Result<Vec<u8>, BatchError> {
-    let mut output = Vec::new();
+/// Writes all blocks to the start of `output`, and returns the number of bytes.
+pub(super) fn decompress(
+    input: &[u8],
+    max_output: usize,
+    output: &mut Vec<u8>,
+) -> Result<usize, BatchError> {
     if !input.starts_with(MAGIC) {
-        raw(input, max_output, &mut output)?;
-        return Ok(output);
+        return raw(input, max_output, output, 0);
     }
+    let mut done = 0;
     let mut rest = input.get(HEADER_SIZE..).ok_or_else(corrupt)?;
     // Too few bytes for a block's length are ignored, as in Java's reader.
     while rest.len() >= LENGTH_SIZE {
@@ -53,26 +57,30 @@ pub(super) fn decompress(input: &[u8], max_output: usize) -> Result<Vec<u8>, Bat
             return Err(corrupt());
         }
         let (block, after) = after.split_at(length as usize);
-        raw(block, max_output, &mut output)?;
+        done = raw(block, max_output, output, done)?;
         rest = after;
     }
-    Ok(output)
+    Ok(done)
 }
 
-/// Decompresses one raw block. Checks its announced length against the limit and against the highest possible ratio.
-fn raw(block: &[u8], max_output: usize, output: &mut Vec<u8>) -> Result<(), BatchError> {
+/// Decompresses one raw block to `output` from `start` on, and returns its end there. Checks its announced length against the limit
+/// and against the highest possible ratio.
+fn raw(
+    block: &[u8],
+    max_output: usize,
+    output: &mut Vec<u8>,
+    start: usize,
+) -> Result<usize, BatchError> {
     let length = decompress_len(block).map_err(|_| corrupt())?;
-    if length > max_output - output.len() {
+    if length > max_output - start {
         return Err(BatchError::TooLarge { max_output });
     }
     if length > block.len().saturating_mul(RATIO_MAX) {
         return Err(corrupt());
     }
-    let start = output.len();
-    output.resize(start + length, 0);
-    let written = Decoder::new().decompress(block, &mut output[start..]);
+    let written = Decoder::new().decompress(block, &mut up_to(output, start + length)[start..]);
     match written {
-        Ok(n) if n == length => Ok(()),
+        Ok(n) if n == length => Ok(start + length),
         _ => Err(corrupt()),
     }
 }

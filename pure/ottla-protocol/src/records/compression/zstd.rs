@@ -2,7 +2,7 @@
 
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 
-use super::{Compression, up_to};
+use super::{Compression, with_room};
 use crate::records::batch_error::BatchError;
 
 /// Largest window of a frame, as a power of two: the format's own limit for decoders, and also Kafka's.
@@ -10,8 +10,6 @@ const WINDOW_LOG_MAX: u32 = 27;
 const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// The bit in a frame's flags which says that the window is as large as the frame's whole content.
 const SINGLE_SEGMENT: u8 = 0x20;
-/// The output grows by at least this many bytes.
-const STEP_MIN: usize = 16 << 10;
 
 pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, BatchError> {
     let range = zstd::compression_level_range();
@@ -45,9 +43,9 @@ impl ZstdContext {
             if begins_frame && has_large_window(&input[from.pos()..]) {
                 return Err(corrupt);
             }
-            let end = if done < output.len() { output.len() } else { done + done.max(STEP_MIN) };
-            let end = end.min(max_output.saturating_add(1));
-            let mut into = OutBuffer::around_pos(up_to(output, end), done);
+            let room = with_room(output, done, max_output);
+            let end = room.len();
+            let mut into = OutBuffer::around_pos(room, done);
             let Ok(wanted) = context.decompress_stream(&mut into, &mut from) else {
                 return Err(corrupt);
             };
