@@ -145,8 +145,11 @@ pub fn scoped_text(
     overrides: &Overrides,
     name: &str,
 ) -> Option<String> {
-    let def = keys::find(scope, name)?;
-    let own = overrides.get(name).cloned();
+    text_of(keys::find(scope, name)?, layers, overrides)
+}
+
+fn text_of(def: &KeyDef, layers: &Layers, overrides: &Overrides) -> Option<String> {
+    let own = overrides.get(def.name).cloned();
     let from_broker = || def.synonyms.iter().find_map(|synonym| broker_value(layers, synonym));
     let default = || def.synonyms.iter().find_map(broker_default);
     own.or_else(from_broker).or_else(default).or_else(|| def.default.map(str::to_owned))
@@ -180,7 +183,7 @@ fn scoped_key(
 ) -> Option<Resolved> {
     let def = keys::find(scope, name)?;
     let sensitive = def.sensitive();
-    let value = scoped_text(scope, layers, overrides, name).map(|text| shown(def, &text));
+    let value = text_of(def, layers, overrides).map(|text| shown(def, &text));
     let mut synonyms = Vec::new();
     if let Some(own) = overrides.get(name) {
         let value = (!sensitive).then(|| own.clone());

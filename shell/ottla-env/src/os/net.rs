@@ -206,7 +206,11 @@ impl Stream for OsStream {
     }
     #[inline]
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        self.socket.try_write_vectored(bufs)
+        match bufs {
+            // send(2) costs less than writev(2), which passes through the kernel's layer for files.
+            [one] => self.socket.try_write(one),
+            _ => self.socket.try_write_vectored(bufs),
+        }
     }
     fn try_write_vectored_more(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
         #[cfg(target_os = "linux")]
