@@ -270,7 +270,7 @@ impl Encoder {
 
     /// Creates an encoder for the content of one tagged field, because the size must be written first.
     pub fn begin_tag(&self) -> Encoder {
-        let mut inner = Encoder::new();
+        let mut inner = Encoder::with_capacity(size_of::<Uuid>());
         inner.enter(self.message, self.version);
         inner
     }

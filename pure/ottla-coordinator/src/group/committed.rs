@@ -73,14 +73,13 @@ impl GroupOffsets {
         partition: i32,
         offset: CommittedOffset,
     ) -> Option<CommittedOffset> {
-        if !self.groups.contains_key(group) {
-            self.groups.insert(group.detach(), TopicOffsets::new());
+        let known = self.groups.get_mut(group).and_then(|topics| topics.get_mut(topic));
+        if let Some(partitions) = known {
+            return partitions.insert(partition, offset);
         }
-        let topics = self.groups.get_mut(group).expect("inserted above");
-        if !topics.contains_key(topic) {
-            topics.insert(topic.detach(), BTreeMap::new());
-        }
-        topics.get_mut(topic).expect("inserted above").insert(partition, offset)
+        let topics = self.groups.entry(group.detach()).or_default();
+        topics.insert(topic.detach(), BTreeMap::from([(partition, offset)]));
+        None
     }
 
     fn remove(&mut self, group: &str, topic: &str, partition: i32) -> Option<CommittedOffset> {
@@ -152,9 +151,15 @@ impl ShardOffsets {
         partition: i32,
         offset: CommittedOffset,
     ) {
-        *self.topics.entry((topic.detach(), offset.topic_id)).or_default() += 1;
-        if let Some(former) = self.committed.put(group, topic, partition, offset) {
-            self.discount(topic, former.topic_id);
+        let topic_id = offset.topic_id;
+        let former = self.committed.put(group, topic, partition, offset);
+        let former_id = former.map(|former| former.topic_id);
+        if former_id == Some(topic_id) {
+            return;
+        }
+        *self.topics.entry((topic.detach(), topic_id)).or_default() += 1;
+        if let Some(former_id) = former_id {
+            self.discount(topic, former_id);
         }
     }
 

@@ -4,7 +4,7 @@
 //! A key is the record type (i16) and the key message in version 0. A value is its version (i16) and the message in
 //! that version.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ottla_protocol::messages::group_metadata_value::MemberMetadata;
 use ottla_protocol::messages::{
     GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
@@ -27,6 +27,10 @@ const GROUP_METADATA: i16 = 2;
 /// Versions that Kafka 4.x writes. All known versions can be read.
 const GROUP_METADATA_VERSION: i16 = 3;
 const OFFSET_COMMIT_VERSION: i16 = 4;
+/// First capacity of an encoder, which saves its smallest steps of growth.
+const USUAL_BYTES: usize = 96;
+/// The usual size of an offset's key and value, without the names.
+const OFFSET_BYTES: usize = 64;
 
 /// A decoded record. Without a value it is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
@@ -106,25 +110,40 @@ pub(crate) fn group_tombstone(group: &Str) -> CoordinatorRecord {
     CoordinatorRecord { key: group_key(group), value: None }
 }
 
-/// Record of a committed offset.
-pub(crate) fn offset_commit(
-    group: &Str,
-    topic: &Str,
-    partition: i32,
-    offset: &CommittedOffset,
-) -> CoordinatorRecord {
-    let expiry = offset.expire_timestamp_ms.map(OffsetExpiry::field);
-    let value = OffsetCommitValue {
-        offset: offset.offset,
-        leader_epoch: offset.leader_epoch,
-        metadata: offset.metadata.clone(),
-        commit_timestamp: offset.commit_timestamp_ms,
-        topic_id: offset.topic_id,
-        unknown_tagged_fields: expiry.into_iter().chain(readable_fields(offset)).collect(),
-        ..Default::default()
-    };
-    let value = encode(OFFSET_COMMIT_VERSION, &value, OFFSET_COMMIT_VERSION);
-    CoordinatorRecord { key: offset_key(group, topic, partition), value: Some(value) }
+/// Encodes the committed offsets of one topic. The records share their memory, because allocations would cost more than the rest.
+pub(crate) struct OffsetEncoder {
+    key: OffsetCommitKey,
+    buffer: BytesMut,
+}
+
+impl OffsetEncoder {
+    /// An encoder with memory for about `count` records.
+    pub(crate) fn new(group: &Str, topic: &Str, count: usize) -> OffsetEncoder {
+        let key = OffsetCommitKey { group: group.clone(), topic: topic.clone(), partition: 0 };
+        let buffer = BytesMut::with_capacity(count * (group.len() + topic.len() + OFFSET_BYTES));
+        OffsetEncoder { key, buffer }
+    }
+
+    pub(crate) fn record(&mut self, partition: i32, offset: &CommittedOffset) -> CoordinatorRecord {
+        let expiry = offset.expire_timestamp_ms.map(OffsetExpiry::field);
+        let value = OffsetCommitValue {
+            offset: offset.offset,
+            leader_epoch: offset.leader_epoch,
+            metadata: offset.metadata.clone(),
+            commit_timestamp: offset.commit_timestamp_ms,
+            topic_id: offset.topic_id,
+            unknown_tagged_fields: expiry.into_iter().chain(readable_fields(offset)).collect(),
+            ..Default::default()
+        };
+        self.key.partition = partition;
+        let mut encoder = Encoder::behind(std::mem::take(&mut self.buffer));
+        write(&mut encoder, OFFSET_COMMIT, &self.key, 0);
+        let key_bytes = encoder.len();
+        write(&mut encoder, OFFSET_COMMIT_VERSION, &value, OFFSET_COMMIT_VERSION);
+        self.buffer = encoder.into_buffer();
+        let key = self.buffer.split_to(key_bytes).freeze();
+        CoordinatorRecord { key, value: Some(self.buffer.split().freeze()) }
+    }
 }
 
 /// The tagged fields of an offset for which a client can ask, in the order of their tags.
@@ -160,12 +179,16 @@ fn offset_key(group: &Str, topic: &Str, partition: i32) -> Bytes {
 }
 
 pub(crate) fn encode<M: Message>(prefix: i16, message: &M, version: i16) -> Bytes {
-    let mut encoder = Encoder::new();
+    let mut encoder = Encoder::with_capacity(USUAL_BYTES);
+    write(&mut encoder, prefix, message, version);
+    encoder.into_bytes()
+}
+
+fn write<M: Message>(encoder: &mut Encoder, prefix: i16, message: &M, version: i16) {
     encoder.put_i16(prefix);
-    message.encode(&mut encoder, version).expect(
+    message.encode(encoder, version).expect(
         "requests have no longer strings, new member ids fit, and this version has every field that is set",
     );
-    encoder.into_bytes()
 }
 
 pub(crate) fn decode_value<M: Message>(

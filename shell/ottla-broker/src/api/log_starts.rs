@@ -27,10 +27,14 @@ pub(super) async fn of_commit<E: Env>(
     let mut wanted = Vec::new();
     let reading = live.read(|shard| {
         let committed = shard.hard().offsets().committed();
+        let Some(committed) = committed.of_group(&request.group_id) else { return };
         for topic in &request.topics {
+            let Some(committed) = committed.get(&topic.name) else { continue };
+            let known = image.topics.by_id(topic.topic_id);
+            let hosted = node.partitions.topic(&topic.name);
             for partition in &topic.partitions {
                 let index = partition.partition_index;
-                let Some(previous) = committed.get(&request.group_id, &topic.name, index) else {
+                let Some(previous) = committed.get(&index) else {
                     continue;
                 };
                 let step = match partition.committed_offset {
@@ -39,20 +43,21 @@ pub(super) async fn of_commit<E: Env>(
                     ..0 => i64::MAX,
                     next => next - previous.offset,
                 };
-                let state = image.topics.partition(topic.topic_id, index);
+                let state = known.and_then(|known| known.partitions.get(&index));
                 let is_in_sync =
                     state.is_some_and(|state| state.isr.contains(&node.identity.node_id));
-                let may_pass_removed = match node.partitions.partition(&topic.name, index) {
-                    // A follower adopts its leader's log start offset. But its own retention may have removed more, so the leader
-                    // decides.
-                    Some(replica) if is_in_sync => {
-                        replica.log.offsets().log_start_offset > previous.offset
-                    }
-                    _ => {
-                        step > SMALL_STEP
-                            || now_ms.saturating_sub(previous.commit_timestamp_ms) >= QUICK_MS
-                    }
-                };
+                let may_pass_removed =
+                    match hosted.as_ref().and_then(|topic| topic.partition(index)) {
+                        // A follower adopts its leader's log start offset. But its own retention may have removed more, so the leader
+                        // decides.
+                        Some(replica) if is_in_sync => {
+                            replica.log.offsets().log_start_offset > previous.offset
+                        }
+                        _ => {
+                            step > SMALL_STEP
+                                || now_ms.saturating_sub(previous.commit_timestamp_ms) >= QUICK_MS
+                        }
+                    };
                 if step > 0 && may_pass_removed {
                     wanted.push((topic.topic_id, index));
                 }

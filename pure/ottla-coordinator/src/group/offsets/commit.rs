@@ -16,7 +16,7 @@ use crate::group::committed::{CommittedOffset, LogStartOffsets};
 use crate::group::hard::{Hard, StoredGroup};
 use crate::group::offsets::fetch::is_same_topic;
 use crate::group::offsets::replaced_topics;
-use crate::group::records;
+use crate::group::records::OffsetEncoder;
 use crate::group::soft::LiveGroups;
 use crate::group::step::GroupStep;
 use crate::machine::TransactionalProducer;
@@ -166,6 +166,9 @@ fn append_commits(hard: &Hard, step: &mut GroupStep, commit: &Commit) {
     let committed = hard.offsets().committed().of_group(&request.group_id);
     for topic in &request.topics {
         let committed = committed.and_then(|topics| topics.get(&topic.name));
+        let mut encoder =
+            OffsetEncoder::new(&request.group_id, &topic.name, topic.partitions.len());
+        step.decision.records.reserve(topic.partitions.len());
         for partition in &topic.partitions {
             if metadata_error(partition, step.settings.offset_metadata_max) != ErrorCode::None {
                 continue;
@@ -189,8 +192,7 @@ fn append_commits(hard: &Hard, step: &mut GroupStep, commit: &Commit) {
                 topic_id: topic.topic_id,
                 removed_unread,
             };
-            let record = records::offset_commit(&request.group_id, &topic.name, index, &offset);
-            step.append(record);
+            step.append(encoder.record(index, &offset));
         }
     }
 }
