@@ -13,17 +13,20 @@ use ottla_metadata::topic_name;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::leader::FollowerGaps;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
+mod active;
 mod idle;
 mod left_out;
 
-pub(crate) use idle::{FetchStart, IdleMark};
+pub(crate) use active::{ActivePartitions, NextStart};
+pub(crate) use idle::{FetchStart, IdleMark, SessionReader};
 pub(crate) use left_out::{LeftOut, LeftOutPartitions};
 
 /// A session that was used within this time is not evicted from a full cache. Kafka's
 /// `min.incremental.fetch.session.eviction.ms`.
 const KEPT_MIN: Duration = Duration::from_secs(120);
-/// Limit for the memory of all sessions of a node. It has room for about 650,000 partitions.
+/// Limit for the memory of all sessions of a node. It has room for about 400,000 partitions.
 const SESSIONS_BYTES_MAX: usize = 128 << 20;
 /// Memory of one partition in a session, without its topic's name: the entry, its hash and its index.
 const ENTRY_BYTES: usize = size_of::<(CachedPartitionKey, CachedPartition, [usize; 3])>();
@@ -71,7 +74,7 @@ pub(crate) struct SentOffsets {
     pub(crate) log_start_offset: i64,
 }
 
-/// All partitions that a client reads, in the order of its request.
+/// All partitions that a client reads. They are in the order of its request, until a session loses some of them.
 pub(crate) type CachedPartitions = IndexMap<CachedPartitionKey, CachedPartition>;
 
 /// Counts the partitions of a response that do not exist, or that the client may not read. The broker cannot remove single
@@ -132,13 +135,15 @@ impl FetchContext {
         }
     }
 
-    /// The index of the partition to read first. It rotates, so that responses that reach their size limit do not always omit the
-    /// same partitions.
-    pub(crate) fn start(&self) -> usize {
+    /// The places of the partitions that a read must visit now, in the order of reading.
+    pub(crate) fn places_to_read(&mut self) -> SmallVec<usize, 8> {
         match self {
-            FetchContext::Sessionless(_) | FetchContext::Full(..) => 0,
+            FetchContext::Sessionless(partitions) | FetchContext::Full(partitions, _) => {
+                (0..partitions.len()).collect()
+            }
             FetchContext::Incremental(lease) => {
-                lease.start.min(lease.partitions.len().saturating_sub(1))
+                lease.active.activate_changed();
+                lease.active.places().collect()
             }
         }
     }
@@ -167,8 +172,7 @@ pub(crate) struct FetchSession {
     /// Total length of the topic names in `partitions`.
     names_bytes: usize,
     left_out: LeftOutPartitions,
-    /// Index of the partition with which the next response begins.
-    pub(crate) start: usize,
+    pub(crate) active: ActivePartitions,
     /// The last fetch that has checked all partitions. `None` if the next one must do so.
     pub(crate) full_check: Option<FetchStart>,
 }
@@ -178,40 +182,52 @@ impl FetchSession {
         self.id
     }
 
-    /// Removes the idle marks, unless a fetch that waits for at most `max_wait` may still use them.
-    pub(crate) fn expire_idle_marks(&mut self, fetch: FetchStart, max_wait: Duration) {
-        if !self.full_check.is_some_and(|last| last.has_marks_for(fetch, max_wait)) {
+    /// Removes the idle marks, unless `fetch` may still use them. It uses none that are `age_max` old.
+    pub(crate) fn expire_idle_marks(&mut self, fetch: FetchStart, age_max: Duration) {
+        if !self.full_check.is_some_and(|last| last.has_marks_for(fetch, age_max)) {
             self.partitions.values_mut().for_each(|cached| cached.idle = None);
+            self.active.activate_all(fetch.reader);
             self.full_check = Some(fetch);
         }
     }
 
-    /// Upper bound of the session's memory.
-    fn bytes(&self) -> usize {
-        self.partitions.capacity() * ENTRY_BYTES + self.names_bytes + self.left_out.bytes()
+    /// Call this when the client gets the response. Later fetches do not visit the partitions that are idle.
+    pub(crate) fn deactivate_idle(&mut self) {
+        self.active.deactivate_idle(&self.partitions);
     }
 
-    /// Removes partitions in one pass, however many they are.
-    fn forget(&mut self, keys: &[CachedPartitionKey], now: MonoTime) {
-        let mut places: Vec<usize> =
-            keys.iter().filter_map(|key| self.partitions.get_index_of(key)).collect();
-        if places.is_empty() {
-            return;
-        }
-        places.sort_unstable();
-        places.dedup();
-        // The same partition stays the first to be read.
-        self.start -= places.partition_point(|place| *place < self.start);
-        let mut next = 0;
-        self.partitions.retain(|key, cached| {
-            let stays = places.binary_search(&next).is_err();
-            next += 1;
-            if !stays {
-                self.names_bytes -= key.topic.len();
-                self.left_out.add(key.clone(), cached.next_offset, now);
+    /// Upper bound of the session's memory.
+    fn bytes(&self) -> usize {
+        self.partitions.capacity() * ENTRY_BYTES
+            + self.names_bytes
+            + self.left_out.bytes()
+            + self.active.bytes()
+    }
+
+    /// Adds a partition, or replaces what the client requests of it.
+    fn add(&mut self, key: CachedPartitionKey, cached: CachedPartition) {
+        match self.partitions.get_full_mut(&key) {
+            Some((place, _, known)) => {
+                *known = CachedPartition { sent: known.sent, ..cached };
+                self.active.activate(place);
             }
-            stays
-        });
+            None => {
+                self.names_bytes += key.topic.len();
+                self.partitions.insert(key, cached);
+                self.active.push();
+            }
+        }
+    }
+
+    fn forget(&mut self, keys: &[CachedPartitionKey], now: MonoTime) {
+        for key in keys {
+            let Some((place, key, cached)) = self.partitions.swap_remove_full(key) else {
+                continue;
+            };
+            self.active.swap_remove(place);
+            self.names_bytes -= key.topic.len();
+            self.left_out.add(key, cached.next_offset, now);
+        }
     }
 }
 
@@ -238,6 +254,7 @@ impl DerefMut for SessionLease {
 impl Drop for SessionLease {
     fn drop(&mut self) {
         let Some(session) = self.session.take() else { return };
+        session.active.waiter().rest();
         let mut slots = self.sessions.slots.lock();
         // The session may have been closed or evicted in the meantime.
         let Some(slot) = slots.by_id.get_mut(&session.id) else { return };
@@ -311,13 +328,7 @@ impl FetchSessions {
         session.epoch = if session.epoch == i32::MAX { 1 } else { session.epoch + 1 };
         session.left_out.forget(now, &request.added);
         for (key, cached) in request.added {
-            match session.partitions.get_mut(&key) {
-                Some(known) => *known = CachedPartition { sent: known.sent, ..cached },
-                None => {
-                    session.names_bytes += key.topic.len();
-                    session.partitions.insert(key, cached);
-                }
-            }
+            session.add(key, cached);
         }
         session.forget(&request.forgotten, now);
         if session.partitions.is_empty() {
@@ -347,7 +358,7 @@ impl FetchSessions {
             names_bytes: partitions.keys().map(|key| key.topic.len()).sum(),
             partitions,
             left_out: LeftOutPartitions::default(),
-            start: 0,
+            active: ActivePartitions::new(size),
             full_check: None,
         });
         let bytes = session.bytes();

@@ -31,7 +31,7 @@ pub use drivers::repair::{REPAIRING_REPLICA, start_repairs};
 pub use drivers::replica::ReplicaDriver;
 pub use drivers::shutdown::ReplicaShutdown;
 pub use drivers::tier::{TierDriver, without_store};
-pub use durations::{milliseconds, rough};
+pub use durations::{idle_check_interval, milliseconds, rough};
 pub use host::{HostCall, HostCluster, HostSecurity, ReplicaHandles, RetriedResponse};
 pub use identity::{NodeIdentity, SharedConfig};
 pub use partition::commits::{CommitDelay, Ticket};

@@ -5,7 +5,7 @@
 //! process, opened its partitions.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use bytes::Bytes;
 use ottla_env::{Env, Task};
@@ -41,6 +41,7 @@ pub(crate) struct MetadataDriver<E: Env> {
     image: watch::Sender<Arc<MetadataImage>>,
     /// Whether the image has client quotas. Every request checks this, so it is readable without a lock.
     has_quotas: AtomicBool,
+    changed_offset: AtomicI64,
     progress: watch::Sender<MetadataProgress>,
     loader: Mutex<Loader>,
     pub(crate) logins: Arc<OpenLogins>,
@@ -83,6 +84,7 @@ impl<E: Env> MetadataDriver<E> {
             meters: Arc::clone(&handles.meters),
             image: watch::Sender::new(Arc::default()),
             has_quotas: AtomicBool::new(false),
+            changed_offset: AtomicI64::new(0),
             progress: watch::Sender::default(),
             loader: Mutex::default(),
             logins: Arc::default(),
@@ -101,6 +103,12 @@ impl<E: Env> MetadataDriver<E> {
 
     pub(crate) fn has_quotas(&self) -> bool {
         self.has_quotas.load(Ordering::Relaxed)
+    }
+
+    /// The next offset of the last image that has changed anything, which the controller's no-op records do not. It rises just
+    /// before that image is published.
+    pub(crate) fn changed_offset(&self) -> i64 {
+        self.changed_offset.load(Ordering::SeqCst)
     }
 
     /// Watches the published images.
@@ -212,7 +220,7 @@ impl<E: Env> MetadataDriver<E> {
             let image = Arc::new(loader.machine.image().clone());
             self.replica.apply_broker_config(&image).await;
             loader.is_loaded = true;
-            self.publish(loader, image, true);
+            self.publish(loader, image, None);
         }
         Ok(())
     }
@@ -238,7 +246,7 @@ impl<E: Env> MetadataDriver<E> {
                 let image = Arc::new(loader.machine.image().clone());
                 self.replica.apply(&image, &carried_out).await?;
                 self.measure(&image, &carried_out, header.max_timestamp);
-                self.publish(loader, image, carried_out.iter().any(OpenLogins::is_affected_by));
+                self.publish(loader, image, Some(&carried_out));
             }
             let length = batch.len();
             self.snapshot_if_due(loader, length, header.partition_leader_epoch);
@@ -246,7 +254,16 @@ impl<E: Env> MetadataDriver<E> {
         Ok(())
     }
 
-    fn publish(&self, loader: &Loader, image: Arc<MetadataImage>, may_end_logins: bool) {
+    /// `records` are those since the previous image. They are `None` for the first image and for a snapshot.
+    fn publish(
+        &self,
+        loader: &Loader,
+        image: Arc<MetadataImage>,
+        records: Option<&[MetadataRecord]>,
+    ) {
+        let may_have = |is_wanted: fn(&MetadataRecord) -> bool| {
+            records.is_none_or(|records| records.iter().any(is_wanted))
+        };
         // The first image has only settings to apply, because this process registers after it.
         let is_first = !self.progress.borrow().is_loaded;
         assert!(
@@ -256,9 +273,12 @@ impl<E: Env> MetadataDriver<E> {
         let applied = loader.machine.next_offset();
         self.has_quotas.store(!image.quotas.is_empty(), Ordering::Relaxed);
         self.replica.note_quorum(image.is_quorum_shut_down(&self.raft.voters()));
+        if may_have(|record| !matches!(record, MetadataRecord::NoOp(_))) {
+            self.changed_offset.store(image.next_offset, Ordering::SeqCst);
+        }
         self.image.send_replace(Arc::clone(&image));
         // This comes before the progress, so the connections are closed on all live brokers when the deletion is acknowledged.
-        if may_end_logins {
+        if may_have(OpenLogins::is_affected_by) {
             self.logins.close_ended(&self.config.get(), self.config.keyring(), &image);
         }
         self.progress.send_modify(|progress| {

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use ottla_env::MonoTime;
 use ottla_protocol::{ErrorCode, Str, Uuid};
+use ottla_replica_manager::PartitionWatchers;
 
 use super::{
     CachedPartition, CachedPartitionKey, CachedPartitions, FetchContext, FetchSessions, FetchStart,
-    IdleMark, NO_SESSION, SessionRequest, UnreadablePartitions,
+    IdleMark, NO_SESSION, NextStart, SessionLease, SessionReader, SessionRequest,
+    UnreadablePartitions,
 };
 
 const START: MonoTime = MonoTime(0);
@@ -87,11 +89,8 @@ fn partitions_can_be_added_and_removed() {
         forgotten: vec![key(0)],
         ..request(id, 1)
     };
-    let Ok(FetchContext::Incremental(lease)) = sessions.new_context(change, START) else {
-        panic!()
-    };
-    let partitions: Vec<i32> = lease.partitions.keys().map(|key| key.partition).collect();
-    assert_eq!(partitions, [1, 2, 3]);
+    let mut lease = begin(&sessions, change, FIRST_FETCH);
+    assert_eq!(visited(&mut lease), [1, 2, 3]);
     drop(lease);
     let all = SessionRequest { forgotten: (1..4).map(key).collect(), ..request(id, 2) };
     assert!(
@@ -100,42 +99,112 @@ fn partitions_can_be_added_and_removed() {
     assert_eq!(sessions.len(), 0);
 }
 
-#[test]
-fn an_idle_mark_ends_with_a_change_a_request_new_metadata_or_its_time() {
-    // Each row: (age, max.wait.ms, metadata offset), then which of three partitions are still idle. The first is named in the
-    // request, and the second has changed.
-    let table = [
-        ((99, 500, 7), vec![2]),
-        ((100, 500, 7), vec![]),
-        ((20, 20, 7), vec![]),
-        ((0, 0, 7), vec![]),
-        ((0, 500, 8), vec![]),
-    ];
-    for ((age_ms, wait_ms, metadata_offset), expected) in table {
-        let sessions = FetchSessions::new(10);
-        let id = create(&sessions, 3, START);
-        let begin = |request, time, metadata_offset| {
-            let Ok(FetchContext::Incremental(mut lease)) = sessions.new_context(request, time)
-            else {
-                panic!()
-            };
-            lease.expire_idle_marks(
-                FetchStart { time, metadata_offset },
-                Duration::from_millis(wait_ms),
-            );
-            lease
-        };
-        let mut lease = begin(request(id, 1), START, 7);
-        for cached in lease.partitions.values_mut() {
-            cached.idle = Some(IdleMark { watchers: Arc::default(), changes: 0 });
-        }
-        lease.partitions[1].idle.as_ref().unwrap().watchers.wake_all();
-        drop(lease);
-        let next = SessionRequest { added: cached_partitions(0..1), ..request(id, 2) };
-        let lease = begin(next, START + Duration::from_millis(age_ms), metadata_offset);
-        let is_idle = |at: &usize| lease.partitions[*at].idle.as_ref().is_some_and(IdleMark::holds);
-        assert_eq!(Vec::from_iter((0..3).filter(is_idle)), expected, "after {age_ms} ms");
+const AGE_MAX: Duration = Duration::from_secs(1);
+const FIRST_FETCH: FetchStart = FetchStart {
+    time: START,
+    metadata_offset: 7,
+    metadata_changed_offset: 5,
+    reader: SessionReader { follower: None, reads_committed: false, awaits_commits: false },
+};
+
+fn begin(
+    sessions: &Arc<FetchSessions>,
+    request: SessionRequest,
+    fetch: FetchStart,
+) -> SessionLease {
+    let Ok(FetchContext::Incremental(mut lease)) = sessions.new_context(request, fetch.time) else {
+        panic!()
+    };
+    lease.expire_idle_marks(fetch, AGE_MAX);
+    lease
+}
+
+/// The partitions that a read would visit, in its order.
+fn visited(lease: &mut SessionLease) -> Vec<i32> {
+    lease.active.activate_changed();
+    let partition = |place| lease.partitions.get_index(place).unwrap().0.partition;
+    lease.active.places().map(partition).collect()
+}
+
+/// Ends a fetch that has found all partitions idle. `replicas` are those of all partitions, by number.
+fn end_idle(mut lease: SessionLease, replicas: &[Arc<PartitionWatchers>]) {
+    for partition in visited(&mut lease) {
+        let watchers = Arc::clone(&replicas[usize::try_from(partition).unwrap()]);
+        let changes = watchers.changes();
+        lease.partitions[&key(partition)].idle = Some(IdleMark { watchers, changes });
     }
+    lease.deactivate_idle();
+}
+
+/// A session whose first incremental fetch has found all its partitions idle.
+fn idle_session(size: i32) -> (Arc<FetchSessions>, i32, Vec<Arc<PartitionWatchers>>) {
+    let sessions = FetchSessions::new(10);
+    let id = create(&sessions, size, START);
+    let replicas = Vec::from_iter((0..size).map(|_| Arc::<PartitionWatchers>::default()));
+    end_idle(begin(&sessions, request(id, 1), FIRST_FETCH), &replicas);
+    (sessions, id, replicas)
+}
+
+#[test]
+fn an_idle_mark_ends_with_a_change_a_request_new_metadata_another_reader_or_its_time() {
+    // Each row: the next fetch, then which of three partitions are still idle. The first is named in the request, and the second
+    // has changed.
+    let reader = SessionReader { reads_committed: true, ..FIRST_FETCH.reader };
+    let table = [
+        (FetchStart { time: START + Duration::from_millis(999), ..FIRST_FETCH }, vec![2]),
+        (FetchStart { time: START + AGE_MAX, ..FIRST_FETCH }, vec![]),
+        (FetchStart { metadata_offset: 8, ..FIRST_FETCH }, vec![2]),
+        (FetchStart { metadata_offset: 8, metadata_changed_offset: 8, ..FIRST_FETCH }, vec![]),
+        (FetchStart { reader, ..FIRST_FETCH }, vec![]),
+    ];
+    for (fetch, expected) in table {
+        let (sessions, id, replicas) = idle_session(3);
+        replicas[1].wake_all();
+        let next = SessionRequest { added: cached_partitions(0..1), ..request(id, 2) };
+        let mut lease = begin(&sessions, next, fetch);
+        let is_idle =
+            |at: &i32| lease.partitions[&key(*at)].idle.as_ref().is_some_and(IdleMark::holds);
+        assert_eq!(Vec::from_iter((0..3).filter(is_idle)), expected, "{fetch:?}");
+        let others = Vec::from_iter((0..3).filter(|at| !expected.contains(at)));
+        assert_eq!(visited(&mut lease), others, "{fetch:?}");
+    }
+}
+
+/// Goal: a fetch visits the partitions that have changed and no others, each time they change, also after their places have moved.
+#[test]
+fn a_fetch_visits_only_the_partitions_that_have_changed() {
+    let (sessions, id, replicas) = idle_session(1_000);
+    // Each row: the partitions that change, those that the request removes, and those that the fetch visits.
+    let table = [
+        (vec![], vec![], vec![]),
+        (vec![500, 3], vec![], vec![3, 500]),
+        (vec![3], vec![], vec![3]),
+        (vec![999, 7], vec![7], vec![999]),
+        (vec![7], vec![], vec![]),
+        (vec![999, 8], vec![], vec![8, 999]),
+    ];
+    for (epoch, (changed, removed, expected)) in (2..).zip(table) {
+        changed.into_iter().for_each(|at: usize| replicas[at].wake_all());
+        let forgotten = removed.into_iter().map(key).collect();
+        let mut lease =
+            begin(&sessions, SessionRequest { forgotten, ..request(id, epoch) }, FIRST_FETCH);
+        assert_eq!(visited(&mut lease), expected, "epoch {epoch}");
+        end_idle(lease, &replicas);
+    }
+}
+
+/// Goal: the order of reading rotates, and no partition loses its turn when others are removed or added.
+#[test]
+fn partitions_keep_their_turn() {
+    let sessions = FetchSessions::new(10);
+    let id = create(&sessions, 5, START);
+    let mut lease = begin(&sessions, request(id, 1), FIRST_FETCH);
+    lease.active.set_start(NextStart::After(1));
+    assert_eq!(visited(&mut lease), [2, 3, 4, 0, 1]);
+    drop(lease);
+    let forgotten = vec![key(0), key(2)];
+    let change = SessionRequest { added: cached_partitions(5..6), forgotten, ..request(id, 2) };
+    assert_eq!(visited(&mut begin(&sessions, change, FIRST_FETCH)), [3, 4, 5, 1]);
 }
 
 /// Goal: a full cache creates no session until another is unused, or is smaller than the new one.

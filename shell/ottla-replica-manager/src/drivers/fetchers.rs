@@ -22,6 +22,8 @@ use crate::meters::ReplicationMeters;
 use crate::partition::registry::{Assigned, HostedPartition, PartitionRegistry};
 use crate::partition::replica_context::{PartitionKey, ReplicaContext, ReplicationThrottle};
 
+mod schedule;
+
 mod session;
 
 mod members;

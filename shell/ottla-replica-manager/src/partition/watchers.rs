@@ -3,6 +3,9 @@
 //! If no fetch waits, an append takes no lock. A fetch is woken when about as many bytes have been appended as it
 //! asked for. It then reads again, and decides whether that is enough.
 //!
+//! A fetch session keeps its waiter, and the registrations of its idle partitions, between fetches. Each of them reports the
+//! partition's next change to the waiter, so that a fetch finds the changed partitions without visiting the others.
+//!
 //! The runtime runs one woken task on the thread that has woken it, and wakes another thread for a second task. That costs more
 //! than serving a small fetch. So a small append wakes only one of two followers, whose fetch then wakes the other.
 
@@ -22,6 +25,10 @@ pub struct Waiter {
     woken: AtomicBool,
     notify: Notify,
     successor: Mutex<Successor>,
+    /// The places of the session's partitions that have changed. Each registration adds at most one.
+    changed: Mutex<Vec<usize>>,
+    /// The session is between two fetches.
+    is_resting: AtomicBool,
 }
 
 /// The fetch that a waiter wakes when its own wait ends.
@@ -63,6 +70,20 @@ impl Waiter {
             self.wake();
         }
         self.notify.notified().await;
+    }
+
+    /// Removes and returns the places that the registrations of [`PartitionWatchers::watch_in_session`] have reported. Such a
+    /// registration must be replaced before the next fetch relies on it. Call this before each read, and after [`Waiter::reset`].
+    pub fn take_changed(&self) -> Vec<usize> {
+        self.is_resting.store(false, Ordering::SeqCst);
+        std::mem::take(&mut *self.changed.lock())
+    }
+
+    /// Ends a fetch of a session. Until the next one, a registration ends with the first change of its partition, so that an
+    /// abandoned session costs the appends nothing.
+    pub fn rest(&self) {
+        self.reset();
+        self.is_resting.store(true, Ordering::SeqCst);
     }
 
     /// Whether enough bytes have arrived, and the fetch has not been woken yet.
@@ -114,6 +135,10 @@ pub struct PartitionWatchers {
 struct PartitionWatch {
     waiter: Arc<Waiter>,
     isolation: FetchIsolation,
+    /// The waiter also counts the progress of the high watermark, whatever its isolation is.
+    awaits_commits: bool,
+    /// The partition's place in a fetch session, until a change is reported.
+    place: Option<usize>,
     /// Value of `appended` up to which the bytes were reported to the waiter.
     reported: u64,
 }
@@ -151,8 +176,12 @@ impl PartitionWatchers {
             return;
         }
         let mut waiting = self.waiting.lock();
+        self.report_change(&mut waiting);
         let mut woken: Option<&Waiter> = None;
-        for watch in waiting.iter_mut().filter(|watch| watch.isolation == isolation) {
+        for watch in waiting.iter_mut() {
+            if watch.isolation != isolation && !watch.awaits_commits {
+                continue;
+            }
             // Count at least one byte, so that progress whose bytes were not counted, such as a control batch, is still reported.
             let bytes = appended.saturating_sub(watch.reported).max(1);
             watch.reported = appended;
@@ -168,10 +197,25 @@ impl PartitionWatchers {
         }
     }
 
+    /// Tells the sessions that the partition has changed. This comes before any of them is woken.
+    fn report_change(&self, waiting: &mut Vec<PartitionWatch>) {
+        waiting.retain_mut(|watch| {
+            if let Some(place) = watch.place.take() {
+                watch.waiter.changed.lock().push(place);
+            }
+            !watch.waiter.is_resting.load(Ordering::SeqCst)
+        });
+        if waiting.is_empty() {
+            self.is_watched.store(false, Ordering::SeqCst);
+        }
+    }
+
     /// Wakes all fetches after the partition was deleted or changed its role.
     pub fn wake_all(&self) {
         self.changes.fetch_add(1, Ordering::SeqCst);
-        for watch in self.waiting.lock().iter() {
+        let mut waiting = self.waiting.lock();
+        self.report_change(&mut waiting);
+        for watch in waiting.iter() {
             watch.waiter.wake();
         }
     }
@@ -182,12 +226,40 @@ impl PartitionWatchers {
         waiter: &Arc<Waiter>,
         isolation: FetchIsolation,
     ) -> Registration {
+        self.register(waiter, isolation, false, None)
+    }
+
+    /// Like [`PartitionWatchers::watch`], and adds `place` to [`Waiter::take_changed`] with the partition's next change of any kind.
+    /// With `awaits_commits`, a higher high watermark wakes a follower too. A waiter may have one such registration for a partition.
+    pub fn watch_in_session(
+        self: &Arc<Self>,
+        waiter: &Arc<Waiter>,
+        isolation: FetchIsolation,
+        awaits_commits: bool,
+        place: usize,
+    ) -> Registration {
+        self.register(waiter, isolation, awaits_commits, Some(place))
+    }
+
+    fn register(
+        self: &Arc<Self>,
+        waiter: &Arc<Waiter>,
+        isolation: FetchIsolation,
+        awaits_commits: bool,
+        place: Option<usize>,
+    ) -> Registration {
         let reported = match isolation {
             FetchIsolation::HighWatermark => self.visible.load(Ordering::SeqCst),
             FetchIsolation::LogEnd => self.appended.load(Ordering::SeqCst),
         };
         let mut waiting = self.waiting.lock();
-        waiting.push(PartitionWatch { waiter: Arc::clone(waiter), isolation, reported });
+        waiting.push(PartitionWatch {
+            waiter: Arc::clone(waiter),
+            isolation,
+            awaits_commits,
+            place,
+            reported,
+        });
         self.is_watched.store(true, Ordering::SeqCst);
         Registration { watchers: Arc::clone(self), waiter: Arc::clone(waiter) }
     }
@@ -197,6 +269,13 @@ impl PartitionWatchers {
 pub struct Registration {
     watchers: Arc<PartitionWatchers>,
     waiter: Arc<Waiter>,
+}
+
+impl Registration {
+    /// Whether this is a registration with `watchers`.
+    pub fn is_with(&self, watchers: &Arc<PartitionWatchers>) -> bool {
+        Arc::ptr_eq(&self.watchers, watchers)
+    }
 }
 
 impl Drop for Registration {

@@ -16,7 +16,7 @@
 //! - On controller listeners: fetches the metadata log (`ottla-quorum`).
 //!
 //! A *pass* is one read of all requested partitions. A fetch that waits makes several passes. Each skips the partitions that are
-//! known to be idle (`fetch_session/idle.rs`).
+//! known to be idle (`fetch_session/idle.rs`). In a session it does not even visit them (`fetch_session/active.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,9 @@ use ottla_protocol::acl::CLUSTER_NAME;
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::{ApiKey, ErrorCode};
-use ottla_replica_manager::{FetchIsolation, Registration, SLOW_AFTER, Waiter};
+use ottla_replica_manager::{
+    FetchIsolation, PartitionWatchers, Registration, SLOW_AFTER, Waiter, idle_check_interval,
+};
 
 use crate::api::access::RequestAccess;
 use crate::api::answer::{self, EncodedResponse, PartedAnswer, RequestError, ResponsePart};
@@ -38,7 +40,8 @@ use crate::api::fetch_response::{self, FetchedPartition};
 use crate::api::named_topic::NamedTopic;
 use crate::api::throttle::RequestThrottle;
 use crate::fetch_session::{
-    FetchContext, FetchStart, NO_SESSION, SentOffsets, UnreadablePartitions,
+    CachedPartition, CachedPartitionKey, FetchContext, FetchStart, NO_SESSION, SentOffsets,
+    UnreadablePartitions,
 };
 use crate::node::Node;
 use crate::phase::{NodePhase, PhaseWatch, reached};
@@ -76,7 +79,7 @@ pub(crate) async fn serve<E: Env>(
     }
     let now = node.env.now();
     // Read the offset before the ACLs, so that no idle mark rests on older ones.
-    let start = FetchStart { time: now, metadata_offset: node.metadata.image().next_offset };
+    let metadata_offset = node.metadata.image().next_offset;
     let access = RequestAccess::of(node, context, ApiKey::Fetch);
     let mut params = FetchParams::of(&request, context.version, &node.config.get(), access);
     if let Some(follower) = params.follower_with_slow_disk(&request) {
@@ -87,7 +90,6 @@ pub(crate) async fn serve<E: Env>(
         quota::limit(throttle, &mut params);
     }
     let limits = FetchWait::of(&request, params.max_bytes, now);
-    let max_wait = limits.deadline.unwrap_or(now).since(now);
     let fetch_context =
         node.sessions.new_context(request::session_request(request, context.version), now);
     let mut fetch_context = match fetch_context {
@@ -98,7 +100,17 @@ pub(crate) async fn serve<E: Env>(
         }
     };
     if let FetchContext::Incremental(lease) = &mut fetch_context {
-        lease.expire_idle_marks(start, max_wait);
+        let start = FetchStart {
+            time: now,
+            metadata_offset,
+            metadata_changed_offset: node.metadata.changed_offset(),
+            reader: params.session_reader(),
+        };
+        let age_max = match limits.deadline {
+            Some(_) => idle_check_interval(&node.config.get()),
+            None => Duration::ZERO,
+        };
+        lease.expire_idle_marks(start, age_max);
     }
     let parked = ParkedFetch::new(body, context.version);
     let mut pass =
@@ -227,11 +239,7 @@ async fn read_until_enough<E: Env>(
     if is_enough(&pass, limits) || fetch_context.partitions().is_empty() {
         return pass;
     }
-    let waiter = Arc::new(Waiter::default());
-    let _registrations = register(node, fetch_context, &waiter, params.isolation());
-    let _commits = params
-        .informs_follower
-        .then(|| register(node, fetch_context, &waiter, FetchIsolation::HighWatermark));
+    let (waiter, _registrations) = register(node, params, fetch_context);
     let refilled = left_out::refilled(node, params, fetch_context.left_out(), limits.began);
     let mut refilled = std::pin::pin!(refilled);
     let mut timer = node.env.sleep_until(deadline);
@@ -286,23 +294,47 @@ fn is_waiting_for_tier<F>(pass: &FetchPass<F>) -> bool {
     pass.bytes == 0 && pass.tier.is_loading()
 }
 
-/// Watches all requested partitions that have a replica on this node.
+/// Watches all requested partitions that have a replica on this node. A session keeps its registrations itself, and already has
+/// those of the partitions that are not active.
 fn register<E: Env>(
     node: &Node<E>,
+    params: &FetchParams,
     fetch_context: &mut FetchContext,
-    waiter: &Arc<Waiter>,
-    isolation: FetchIsolation,
-) -> Vec<Registration> {
-    let partitions = fetch_context.partitions();
-    let mut registrations = Vec::with_capacity(partitions.len());
-    for (key, cached) in partitions.iter() {
-        if let Some(mark) = cached.idle.as_ref().filter(|mark| mark.holds()) {
-            registrations.push(mark.watchers.watch(waiter, isolation));
-        } else if let Ok(partition) = NamedTopic::from(key).partition(node, key.partition) {
-            registrations.push(partition.watchers().watch(waiter, isolation));
+) -> (Arc<Waiter>, Vec<Registration>) {
+    let places = fetch_context.places_to_read();
+    if let FetchContext::Incremental(lease) = fetch_context {
+        for place in places {
+            let (key, cached) =
+                lease.partitions.get_index(place).expect("a place names a partition");
+            if let Some(watchers) = watchers_of(node, key, cached) {
+                lease.active.watch(place, &watchers);
+            }
+        }
+        return (Arc::clone(lease.active.waiter()), Vec::new());
+    }
+    let waiter = Arc::new(Waiter::default());
+    let mut registrations = Vec::with_capacity(places.len());
+    for (key, cached) in fetch_context.partitions().iter() {
+        let Some(watchers) = watchers_of(node, key, cached) else { continue };
+        registrations.push(watchers.watch(&waiter, params.isolation()));
+        if params.informs_follower {
+            registrations.push(watchers.watch(&waiter, FetchIsolation::HighWatermark));
         }
     }
-    registrations
+    (waiter, registrations)
+}
+
+/// `None` if the partition has no replica on this node.
+fn watchers_of<E: Env>(
+    node: &Node<E>,
+    key: &CachedPartitionKey,
+    cached: &CachedPartition,
+) -> Option<Arc<PartitionWatchers>> {
+    if let Some(mark) = cached.idle.as_ref().filter(|mark| mark.holds()) {
+        return Some(Arc::clone(&mark.watchers));
+    }
+    let partition = NamedTopic::from(key).partition(node, key.partition).ok()?;
+    Some(Arc::clone(partition.watchers()))
 }
 
 /// Stores in the session which offsets this response contains, and with which partition the next response begins. Returns whether
@@ -324,7 +356,10 @@ fn remember_in_session<F: File>(fetch_context: &mut FetchContext, pass: &FetchPa
         }
     }
     if let FetchContext::Incremental(lease) = fetch_context {
-        lease.start = pass.next_start;
+        if let Some(start) = pass.next_start {
+            lease.active.set_start(start);
+        }
+        lease.deactivate_idle();
     }
     unreadable.allow_session(fetch_context.partitions().len())
 }

@@ -73,7 +73,7 @@ impl<E: Env> MetadataDriver<E> {
             let mut changes = deletions(&before, &image);
             changes.extend(records);
             self.replica.apply(&image, &changes).await?;
-            self.publish(loader, image, true);
+            self.publish(loader, image, None);
         }
         Ok(())
     }

@@ -17,8 +17,8 @@ use ottla_protocol::private_fields::SlowFollowerDisk;
 use ottla_replica::FetchPoint;
 
 use super::Fetchers;
-use super::members::FetchSchedule;
 use super::problems::FetchProblems;
+use super::schedule::{DueFetch, FetchSchedule};
 use super::session::{FetcherParams, FollowerSession};
 use crate::partition::registry::HostedPartition;
 
@@ -81,7 +81,7 @@ impl<E: Env> LeaderConnection<E> {
         &mut self,
         fetchers: &Fetchers<E>,
         leader: i32,
-        plan: &FetchSchedule<E>,
+        plan: &FetchSchedule<DueFetch<E>>,
     ) -> Result<ReceivedFetch, Error> {
         let connection = self.connected(fetchers, leader).await?;
         let version = connection.version_of::<FetchRequest>()?;
@@ -114,7 +114,7 @@ impl<E: Env> LeaderConnection<E> {
             fetchers.data_dirs.iter().filter_map(|dir| dir.append_bytes_max().try_into().ok());
         let partition_max_bytes = limits.fold(settings.replica_fetch_max_bytes, i32::min);
         let params = FetcherParams { version, partition_max_bytes };
-        self.session.ask(&mut request, &plan.due, &params);
+        self.session.ask(&mut request, plan, &params);
         let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
         let (response, frame) = connection.call_with_frame(&request, max_wait).await?;
         if response.error_code == 0 {

@@ -14,7 +14,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 use ottla_replica::follower::EpochEnd;
 
 use super::connection::{LeaderConnection, ReceivedFetch};
-use super::members::{DueFetch, FetchSchedule};
+use super::schedule::{DueFetch, FetchSchedule};
 use super::tier_end::begin_at_tier_end;
 use super::{FetcherKey, Fetchers};
 use crate::partition::follow::{AppliedFetch, LogChange, PartitionFetchResponse, found_error};
@@ -25,24 +25,33 @@ use crate::partition::replica_context::PartitionKey;
 /// First version of Fetch that names topics by id.
 const BY_ID: i16 = 13;
 
-/// Applies the response to the fetch of the partitions in `plan`. When this returns, all appended records are durable. Returns the
-/// largest number of committed records by which a partition lagged before this fetch.
+/// What a fetcher has learned from a response.
+#[derive(Default)]
+pub(super) struct AppliedResponse {
+    /// The largest number of committed records by which a partition lagged before this fetch.
+    pub(super) lag: i64,
+    /// The partitions of the response.
+    pub(super) answered: Vec<PartitionKey>,
+}
+
+/// Applies the response to the fetch of the partitions in `plan`. When this returns, all appended records are durable.
 pub(super) async fn apply<E: Env>(
     fetchers: &Arc<Fetchers<E>>,
     FetcherKey { leader, is_in_sync, .. }: FetcherKey,
     connection: &mut LeaderConnection<E>,
-    plan: &FetchSchedule<E>,
+    plan: &FetchSchedule<DueFetch<E>>,
     ReceivedFetch { response, version, frame }: ReceivedFetch,
-) -> i64 {
+) -> AppliedResponse {
     if response.error_code != 0 {
         let error = ErrorCode::from_code_or_unknown(response.error_code);
         tracing::debug!(
             leader, %error,
             "the leader rejected the fetch; the next one starts a new session"
         );
-        return 0;
+        return AppliedResponse::default();
     }
     let mut lag = 0;
+    let mut answered = Vec::new();
     let mut mark = WalPositions::default();
     let mut appended = Vec::new();
     let mut cut_back = Vec::new();
@@ -52,6 +61,7 @@ pub(super) async fn apply<E: Env>(
             let Some(due) = find(plan, version, topic.topic_id, &topic.topic, index) else {
                 continue;
             };
+            answered.push((due.partition.topic_id(), index));
             lag = lag.max(answer.high_watermark.saturating_sub(due.point.offset));
             let bytes = answer.records.as_ref().map_or(0, |records| records.len());
             fetchers.meters.bytes_in.add(bytes);
@@ -101,11 +111,11 @@ pub(super) async fn apply<E: Env>(
             due.partition.done(due.point.leader_epoch, now_ms);
         }
     }
-    lag
+    AppliedResponse { lag, answered }
 }
 
 fn find<'a, E: Env>(
-    plan: &'a FetchSchedule<E>,
+    plan: &'a FetchSchedule<DueFetch<E>>,
     version: i16,
     topic_id: Uuid,
     name: &Str,

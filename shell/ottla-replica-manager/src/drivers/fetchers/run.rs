@@ -1,4 +1,8 @@
 //! The loop of one fetcher: plans a fetch, sends it and applies the response.
+//!
+//! In a fetch session, only the partitions of a response have a new position to fetch from, so only those are planned again. All
+//! partitions are planned when they or the data directories have changed, and at intervals, because retention or an operator may
+//! change a log too. Replicas that are catching up are always planned, because they share their throttles.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,8 +11,11 @@ use ottla_env::Env;
 use tokio::sync::watch;
 
 use super::connection::LeaderConnection;
-use super::members::{FetchSchedule, Members};
+use super::members::Members;
+use super::schedule::{DueFetch, FetchSchedule};
 use super::{FetcherKey, Fetchers};
+use crate::durations::idle_check_interval;
+use crate::partition::registry::HostedPartition;
 
 /// Longest pause before the plan is made again.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -25,6 +32,11 @@ pub(super) async fn run<E: Env>(
     let meter = fetchers.meters.new_fetcher();
     let mut is_answering = false;
     let mut changes_seen = None;
+    let mut plan = FetchSchedule::new(std::iter::empty());
+    let mut planned_for = None;
+    let mut plan_expires_at = fetchers.env.now();
+    // The partitions of the last response, if the session goes on.
+    let mut answered = None;
     loop {
         // Mark the changes so far as seen. A later change of the fetcher's partitions ends the waits below.
         let changes_now = Some(*changes.borrow_and_update());
@@ -32,7 +44,20 @@ pub(super) async fn run<E: Env>(
             fetchers.pass_on(key, &members);
         }
         let now_ms = fetchers.node_wide.now_ms();
-        let plan = members.plan(now_ms, |partition| fetchers.throttled_for(partition));
+        let throttled_for = |partition: &HostedPartition<E>| fetchers.throttled_for(partition);
+        let offline_dirs = fetchers.data_dirs.iter().filter(|dir| dir.failed().is_some()).count();
+        let basis = (members.edits(), offline_dirs);
+        let now = fetchers.env.now();
+        match answered.take() {
+            Some(keys) if key.is_in_sync && planned_for == Some(basis) && now < plan_expires_at => {
+                members.update(&mut plan, keys, now_ms, throttled_for);
+            }
+            _ => {
+                plan = members.plan(now_ms, throttled_for);
+                planned_for = Some(basis);
+                plan_expires_at = now + idle_check_interval(&fetchers.config.get());
+            }
+        }
         if plan.due.is_empty() {
             if plan.next_ms.is_none() {
                 connection.problems.forget();
@@ -55,9 +80,10 @@ pub(super) async fn run<E: Env>(
                 if !std::mem::replace(&mut is_answering, true) {
                     fetchers.unreachable_leaders.end(leader);
                 }
-                let lag =
+                let applied =
                     super::response::apply(&fetchers, key, &mut connection, &plan, received).await;
-                meter.fetched(lag);
+                meter.fetched(applied.lag);
+                answered = connection.session.is_open().then_some(applied.answered);
             }
             Some(Err(error)) => {
                 if std::mem::take(&mut is_answering) {
@@ -78,7 +104,7 @@ pub(super) async fn run<E: Env>(
 async fn pause<E: Env>(
     fetchers: &Fetchers<E>,
     changes: &mut watch::Receiver<u64>,
-    plan: &FetchSchedule<E>,
+    plan: &FetchSchedule<DueFetch<E>>,
     now_ms: i64,
 ) {
     let next = plan.next_ms.map(|next| u64::try_from(next - now_ms).unwrap_or(0).max(1));

@@ -9,7 +9,7 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, Forgot
 use ottla_protocol::{Str, Uuid};
 use ottla_replica::leader::FollowerGaps;
 
-use super::members::DueFetch;
+use super::schedule::{DueFetch, FetchSchedule};
 use crate::partition::gap_field;
 use crate::partition::replica_context::PartitionKey;
 
@@ -69,16 +69,22 @@ pub(super) struct FollowerSession {
 }
 
 impl FollowerSession {
-    /// Adds the changed partitions to a request. `due` has all partitions to fetch.
+    /// Adds the changed partitions to a request. If `plan` is an update, the previous request must have had the plan before it.
     pub(super) fn ask<E: Env>(
         &mut self,
         request: &mut FetchRequest,
-        due: &BTreeMap<PartitionKey, DueFetch<E>>,
+        plan: &FetchSchedule<DueFetch<E>>,
         params: &FetcherParams,
     ) {
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
+        let due = &plan.due;
         if self.id == NONE {
             self.requested.clear();
+        } else if let Some(updated) = &plan.updated {
+            for key in updated {
+                self.ask_for(request, *key, due.get(key), params);
+            }
+            return;
         }
         // Nearly always the session has the same partitions as before, and none has to be searched for.
         if self.requested.keys().eq(due.keys()) {
@@ -93,19 +99,38 @@ impl FollowerSession {
         let removed: Vec<PartitionKey> =
             self.requested.keys().filter(|key| !due.contains_key(key)).copied().collect();
         for key in removed {
-            let (name, _) = self.requested.remove(&key).expect("the key was just found");
-            forget(request, key, name, params);
+            self.ask_for::<E>(request, key, None, params);
         }
         for (key, one) in self.in_turn(due) {
-            let requested = AskedPartition::of(one, params);
-            let known = self.requested.get(key).is_some_and(|(_, known)| *known == requested);
-            if known {
-                continue;
-            }
-            let name = one.partition.topic().clone();
-            name_partition(request, *key, &name, &requested, params);
-            self.requested.insert(*key, (name, requested));
+            self.ask_for(request, *key, Some(one), params);
         }
+    }
+
+    /// Adds one partition to a request if it has changed. If it is not `due`, the request removes it from the session.
+    fn ask_for<E: Env>(
+        &mut self,
+        request: &mut FetchRequest,
+        key: PartitionKey,
+        due: Option<&DueFetch<E>>,
+        params: &FetcherParams,
+    ) {
+        let Some(one) = due else {
+            if let Some((name, _)) = self.requested.remove(&key) {
+                forget(request, key, name, params);
+            }
+            return;
+        };
+        let requested = AskedPartition::of(one, params);
+        if self.requested.get(&key).is_none_or(|(_, known)| *known != requested) {
+            let name = one.partition.topic().clone();
+            name_partition(request, key, &name, &requested, params);
+            self.requested.insert(key, (name, requested));
+        }
+    }
+
+    /// Whether the leader remembers the partitions of the last request.
+    pub(super) fn is_open(&self) -> bool {
+        self.id != NONE
     }
 
     /// Without a session the leader fills its response in the order of the request. So each request begins with another

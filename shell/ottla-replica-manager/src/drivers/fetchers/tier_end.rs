@@ -13,7 +13,7 @@ use ottla_log::{LogError, LogGap, TieredPrefix};
 
 use super::Fetchers;
 use super::connection::{EARLIEST, LATEST_TIERED, LeaderConnection};
-use super::members::DueFetch;
+use super::schedule::DueFetch;
 
 /// Returns the position in the write-ahead log to wait for, once the log has restarted.
 pub(super) async fn begin_at_tier_end<E: Env>(

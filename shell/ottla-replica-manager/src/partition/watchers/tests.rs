@@ -86,3 +86,31 @@ fn the_second_follower_is_woken_however_the_wait_of_the_first_ends() {
         assert_eq!(second.now_or_never(), Some(()), "{end}");
     }
 }
+
+/// Goal: a session learns of a change once. Its registration then goes on counting during a fetch, and ends between two fetches.
+#[test]
+fn a_session_learns_which_partition_has_changed() {
+    let watchers = Arc::new(PartitionWatchers::default());
+    let waiter = Arc::new(Waiter::default());
+    waiter.reset();
+    let _registration = watchers.watch_in_session(&waiter, FetchIsolation::LogEnd, false, 7);
+    watchers.progressed();
+    watchers.progressed();
+    assert_eq!(waiter.take_changed(), [7]);
+    assert!(!is_woken(&waiter, 1), "a follower does not wait for the high watermark");
+    watchers.extended();
+    assert!(is_woken(&waiter, 1) && waiter.take_changed().is_empty());
+    waiter.rest();
+    watchers.extended();
+    assert!(watchers.waiting.lock().is_empty());
+}
+
+#[test]
+fn a_follower_that_serves_consumers_is_woken_by_a_commit() {
+    let watchers = Arc::new(PartitionWatchers::default());
+    let waiter = Arc::new(Waiter::default());
+    waiter.reset();
+    let _registration = watchers.watch_in_session(&waiter, FetchIsolation::LogEnd, true, 0);
+    watchers.progressed();
+    assert!(is_woken(&waiter, 1));
+}

@@ -9,6 +9,7 @@ use ottla_replica_manager::{FetchIsolation, REPAIRING_REPLICA};
 
 use super::{leaders, request};
 use crate::api::access::RequestAccess;
+use crate::fetch_session::SessionReader;
 use crate::log::Offsets;
 
 /// The client, and the parts of its request that apply to all partitions. Kafka's class has the same name.
@@ -90,6 +91,18 @@ impl FetchParams {
         match self.client {
             FetchingClient::Follower { id, .. } => Some(id),
             FetchingClient::Consumer { .. } => None,
+        }
+    }
+
+    pub(super) fn session_reader(&self) -> SessionReader {
+        let follower = match self.client {
+            FetchingClient::Follower { id, broker_epoch } => Some((id, broker_epoch)),
+            FetchingClient::Consumer { .. } => None,
+        };
+        SessionReader {
+            follower,
+            reads_committed: self.reads_committed,
+            awaits_commits: self.informs_follower,
         }
     }
 

@@ -13,7 +13,9 @@ use super::throttle;
 use super::tiered::{TierPass, TierReads};
 use super::{FileOf, leaders, sent_offsets};
 use crate::api::fetch_response::{FetchedBytes, FetchedPartition};
-use crate::fetch_session::{CachedPartition, CachedPartitionKey, FetchContext, IdleMark};
+use crate::fetch_session::{
+    CachedPartition, CachedPartitionKey, FetchContext, IdleMark, NextStart,
+};
 use crate::log::{
     ColdRead, ColdRecords, FileRun, LogGap, Offsets, ReadError, ReadOptions, ReadView, Sendable,
     Slices, WorkPiece,
@@ -32,10 +34,10 @@ pub(super) struct FetchPass<F> {
     pub(super) is_urgent: bool,
     /// Milliseconds until a throttled follower may get more records (KIP-73).
     pub(super) throttled_for: Option<i64>,
-    /// Index of the partition that the next fetch reads first, so that every partition is served even if responses are full.
+    /// The partition that the next fetch reads first, so that every partition is served even if responses are full.
     /// It is the first one whose records did not fit: only the first partition with records may exceed its limit (KIP-74), so a
-    /// large batch would otherwise wait until no other partition has any.
-    pub(super) next_start: usize,
+    /// large batch would otherwise wait until no other partition has any. `None` if the pass has read no records.
+    pub(super) next_start: Option<NextStart>,
     pub(super) tier: TierPass,
     /// The records that are in memory. `None` until there are some.
     memory: Option<MemoryCharge>,
@@ -88,29 +90,28 @@ pub(super) async fn read<E: Env>(
     fetch_context: &mut FetchContext,
     previous: Vec<FetchedPartition<FileOf<E>>>,
 ) -> FetchPass<FileOf<E>> {
-    let start = fetch_context.start();
+    let places = fetch_context.places_to_read();
     let is_incremental = fetch_context.is_incremental();
     let partitions = fetch_context.partitions();
-    let count = partitions.len();
     let mut pass = FetchPass {
         fetched: Vec::new(),
         bytes: 0,
         is_urgent: false,
         throttled_for: None,
-        next_start: start,
+        next_start: None,
         tier: TierPass::default(),
         memory: None,
     };
     if !is_incremental {
-        pass.fetched.reserve(count);
+        pass.fetched.reserve(places.len());
     }
     let mut tier = TierReads::new(params.max_bytes);
     let mut previous = previous.into_iter();
     let mut first_omitted = None;
-    for at in (start..count).chain(0..start) {
+    for at in places {
         let has_previous = previous.as_slice().first().is_some_and(|fetched| fetched.place == at);
         let previous = if has_previous { previous.next() } else { None };
-        let (key, cached) = partitions.get_index_mut(at).expect("the index is below the count");
+        let (key, cached) = partitions.get_index_mut(at).expect("a place names a partition");
         if cached.idle.as_ref().is_some_and(IdleMark::holds) {
             if let Some(fetched) = previous {
                 pass.fetched.push(fetched);
@@ -145,7 +146,7 @@ pub(super) async fn read<E: Env>(
             || fetched.has_backlog
             || (params.informs_follower && has_committed(&fetched, cached));
         if fetched.bytes > 0 {
-            pass.next_start = (at + 1) % count;
+            pass.next_start = Some(NextStart::After(at));
             if let FetchedBytes::Memory(_) = fetched.records {
                 let memory = pass.memory.get_or_insert_with(|| node.response_memory.charge());
                 memory.set(memory.bytes() + fetched.bytes);
@@ -157,7 +158,7 @@ pub(super) async fn read<E: Env>(
             pass.fetched.push(fetched);
         }
     }
-    pass.next_start = first_omitted.unwrap_or(pass.next_start);
+    pass.next_start = first_omitted.map(NextStart::At).or(pass.next_start);
     pass.tier = tier.admit();
     pass
 }
