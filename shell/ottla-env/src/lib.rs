@@ -49,7 +49,7 @@ pub use disk::{Advice, Disk, Entry, File, FileKind, LockError, Metadata, OpenOpt
 pub use distribution::{BucketCounts, Distribution};
 pub use failure::{Panicked, contained};
 pub use net::{Disconnector, Listener, Stream};
-pub use task::{FULL_TURN, LONG_TURN, Stopped, Task, compile_once};
+pub use task::{FULL_TURN, LONG_TURN, ReadQueue, Stopped, Task, compile_once};
 pub use time::MonoTime;
 pub use usage::ProcessUsage;
 pub use warning_pause::WarningPause;
@@ -106,12 +106,24 @@ pub trait Env: Clone + Send + Sync + 'static {
     {
         Ok(self.spawn_dedicated(name, future))
     }
-    /// Runs blocking `work` (disk reads) on a small fixed thread pool instead of the network
-    /// threads.
+    /// Runs blocking `work` on a small thread pool instead of the network threads.
     fn run_blocking<T, F>(&self, work: F) -> impl Future<Output = Result<T, Stopped>> + Send
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static;
+    /// Like [`Env::run_blocking`], for a client's read that is known to wait for a disk. It waits only for the reads of its `queue`,
+    /// and delays no other work.
+    fn run_disk_read<T, F>(
+        &self,
+        _queue: ReadQueue,
+        work: F,
+    ) -> impl Future<Output = Result<T, Stopped>> + Send
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        self.run_blocking(work)
+    }
 
     /// Returns the environment of the same node for the work that keeps it in its cluster: heartbeats, the quorum, the controller,
     /// metadata and health checks. Its tasks have threads of their own, so that no load of clients delays them (ADR 67).
@@ -187,6 +199,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// if unknown. Reads files under /proc and /sys, so call it only once, at the start.
     fn memory_bytes(&self) -> Option<u64> {
         None
+    }
+    /// The number of processors that this process may use.
+    fn processors(&self) -> usize {
+        1
     }
     /// The resources that this process uses. Reads files under /proc.
     fn usage(&self) -> ProcessUsage {

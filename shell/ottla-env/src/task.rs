@@ -11,6 +11,15 @@ pub const FULL_TURN: Duration = Duration::from_millis(2);
 /// Work that cannot yield and may take this long must not run on the threads that serve other clients.
 pub const LONG_TURN: Duration = Duration::from_millis(5);
 
+/// The reads that share a queue and its threads. See [`crate::Env::run_disk_read`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReadQueue {
+    /// The number of the data directory.
+    pub directory: usize,
+    /// Whether the reads transfer so much that short ones must not wait for them.
+    pub is_long: bool,
+}
+
 /// The body of a task. With the box, the executor's code is compiled once, not once for each call of `spawn`.
 pub(crate) type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 

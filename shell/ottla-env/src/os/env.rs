@@ -24,7 +24,7 @@ use super::{portable, turns};
 use crate::Env;
 use crate::failure::NodeFailure;
 use crate::lookup::AddressCache;
-use crate::task::{BoxedTask, Stopped, Task};
+use crate::task::{BoxedTask, ReadQueue, Stopped, Task};
 use crate::time::MonoTime;
 
 /// Longest wait for the runtime's tasks when [`run`] returns.
@@ -291,6 +291,22 @@ impl Env for OsEnv {
         })
     }
 
+    fn run_disk_read<T, F>(
+        &self,
+        queue: ReadQueue,
+        work: F,
+    ) -> impl Future<Output = Result<T, Stopped>> + Send
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        let guard = self.failure.guard("on the pool for reads");
+        self.callers_plane().run_disk_read(queue, move || {
+            let _guard = guard;
+            work()
+        })
+    }
+
     fn for_new_node(&self) -> OsEnv {
         OsEnv { failure: self.failure.of_new_node(), ..self.clone() }
     }
@@ -327,6 +343,10 @@ impl Env for OsEnv {
         } else {
             memory::memory_bytes(Path::new("/"))
         }
+    }
+
+    fn processors(&self) -> usize {
+        super::processors::processors()
     }
 
     async fn nap(&self, duration: Duration) {

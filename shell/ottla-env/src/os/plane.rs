@@ -4,6 +4,8 @@
 #![allow(clippy::disallowed_methods)]
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
 use std::sync::Arc;
 
@@ -14,11 +16,14 @@ use super::limits;
 use super::pool::ThreadPool;
 use super::processors::processors;
 use super::turns::TurnScheduler;
+use crate::task::{ReadQueue, Stopped};
 
 /// The threads of one plane.
 pub(super) struct Plane {
     pub(super) runtime: Handle,
     pub(super) pool: ThreadPool,
+    /// The pools for reads that wait for a disk, at most two for each data directory. Each starts with its first read.
+    read_pools: Mutex<BTreeMap<ReadQueue, ThreadPool>>,
     pub(super) turns: Arc<TurnScheduler>,
     /// `None` for the data plane, whose runtime belongs to the caller.
     pub(super) own_runtime: Mutex<Option<Runtime>>,
@@ -27,7 +32,7 @@ pub(super) struct Plane {
 impl Plane {
     /// The data plane, on the current runtime.
     pub(super) fn data() -> io::Result<Plane> {
-        let pool = ThreadPool::start("ottla-disk", DATA_BLOCKING_THREADS)?;
+        let pool = ThreadPool::start("ottla-disk", data_pool_threads())?;
         Ok(Plane::new(Handle::current(), pool, None))
     }
 
@@ -45,7 +50,29 @@ impl Plane {
 
     fn new(runtime: Handle, pool: ThreadPool, own_runtime: Option<Runtime>) -> Plane {
         let turns = TurnScheduler::new(runtime.metrics().num_workers().min(processors()));
-        Plane { runtime, pool, turns, own_runtime: Mutex::new(own_runtime) }
+        let read_pools = Mutex::default();
+        Plane { runtime, pool, read_pools, turns, own_runtime: Mutex::new(own_runtime) }
+    }
+
+    /// Runs `work` on the pool of its queue, or on the general pool if the system starts no further thread.
+    pub(super) fn run_disk_read<T, F>(
+        &self,
+        queue: ReadQueue,
+        work: F,
+    ) -> impl Future<Output = Result<T, Stopped>> + Send + use<T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        let mut pools = self.read_pools.lock();
+        let pool: &ThreadPool = match pools.entry(queue) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(free) => match ThreadPool::start("ottla-read", data_pool_threads()) {
+                Ok(pool) => free.insert(pool),
+                Err(_no_thread) => &self.pool,
+            },
+        };
+        pool.run(work)
     }
 }
 
@@ -63,8 +90,15 @@ thread_local! {
     pub(super) static IS_CONTROL_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
+/// The most threads of each pool of the data plane. Their work computes too, such as the checksums of a read.
+pub(super) fn data_pool_threads() -> usize {
+    processors().clamp(DATA_POOL_THREADS_MIN, DATA_POOL_THREADS_MAX)
+}
+
 /// Enough to keep a disk's queue busy.
-const DATA_BLOCKING_THREADS: usize = 4;
+const DATA_POOL_THREADS_MIN: usize = 4;
+/// Each job may hold megabytes that the memory budget does not count.
+const DATA_POOL_THREADS_MAX: usize = 16;
 /// The quorum may wait for the disk on one of them.
 const CONTROL_THREADS: usize = 2;
 /// A snapshot may occupy one of them for seconds.

@@ -9,7 +9,7 @@ use crate::task::Stopped;
 use crate::{Disk, Env, File, Panicked, contained};
 
 #[test]
-fn blocking_work_runs_on_at_most_four_threads() {
+fn blocking_work_runs_on_a_limited_number_of_threads() {
     run(Some(2), |env| async move {
         let running = Arc::new(AtomicUsize::new(0));
         let mut waits = Vec::new();
@@ -23,7 +23,31 @@ fn blocking_work_runs_on_at_most_four_threads() {
             }));
         }
         for wait in waits {
-            assert!(wait.await.unwrap() <= 4);
+            assert!(wait.await.unwrap() <= plane::data_pool_threads());
+        }
+    })
+    .unwrap();
+}
+
+/// Goal: long reads that hang delay neither short reads, nor the reads of another directory, nor other blocking work.
+#[test]
+fn long_reads_delay_no_other_work() {
+    run(Some(2), |env| async move {
+        let replays = crate::ReadQueue { directory: 0, is_long: true };
+        let disk = Arc::new(tokio::sync::Mutex::new(()));
+        let busy = disk.lock().await;
+        let hanging = Vec::from_iter((0..64).map(|_| {
+            let disk = Arc::clone(&disk);
+            env.run_disk_read(replays, move || drop(disk.blocking_lock()))
+        }));
+        assert_eq!(env.run_blocking(|| 1).await, Ok(1));
+        for (directory, is_long) in [(0, false), (1, true)] {
+            let queue = crate::ReadQueue { directory, is_long };
+            assert_eq!(env.run_disk_read(queue, || 1).await, Ok(1));
+        }
+        drop(busy);
+        for read in hanging {
+            read.await.unwrap();
         }
     })
     .unwrap();
