@@ -26,7 +26,9 @@ use crate::segment::{
 use crate::write::checkpoint::SegmentRecord;
 use crate::write::tail::ChunkBounds;
 
-/// A read that must wait for the disk.
+mod queue;
+
+/// A read that may wait for the disk.
 pub struct ColdRead<E: Env> {
     partition: Arc<PartitionLog<E>>,
     from: i64,

@@ -34,7 +34,7 @@ pub enum Sendable<E: Env> {
     Hot(Slices),
     /// The range of a file that has the records, and is in the page cache.
     Warm(FileRun<<E::Disk as Disk>::File>),
-    /// The records must be read: call [`ColdRead::run_for_sending`] through `Env::run_blocking`.
+    /// The records must be read: call [`ColdRead::run_for_sending`] through [`ColdRead::run_on_pool`].
     Cold(ColdRead<E>),
 }
 

@@ -208,7 +208,7 @@ impl<E: Env> LedQueue<E> {
         match self.partition.log.read(from, options)? {
             ReadOutcome::Hot(slices) => Ok(slices),
             ReadOutcome::Cold(cold) => {
-                self.env.run_blocking(move || cold.run()).await.unwrap_or(Ok(Slices::empty(from)))
+                cold.run_on_pool(crate::log::ColdRead::run).await.unwrap_or(Ok(Slices::empty(from)))
             }
         }
     }

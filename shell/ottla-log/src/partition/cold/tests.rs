@@ -141,3 +141,18 @@ fn bytes_after_a_miss_of_the_page_cache_are_checked_again() {
         assert!(!(0..100).any(|_| is_warm(2)), "the damaged batch is sent");
     }
 }
+
+/// Goal: a cached read takes no queue of the disk, and another takes the one for the bytes that it can read.
+#[test]
+fn only_a_read_that_needs_the_disk_waits_for_other_reads() {
+    let sim = Sim::new(5);
+    let (_dir, partition) = with_damaged_end(&sim);
+    for (max_bytes, is_long) in [(1_000, false), (1 << 20, true)] {
+        let options = ReadOptions { max_bytes, min_one_batch: true, upper: 3 };
+        let read = ColdRead::new(partition.clone(), 0, options);
+        // Repeat often, because the simulated page cache reports pages as missing at random.
+        let queues = std::collections::BTreeSet::from_iter((0..200).map(|_| read.disk_queue()));
+        let of_disk = ottla_env::ReadQueue { directory: 0, is_long };
+        assert_eq!(Vec::from_iter(queues), [None, Some(of_disk)]);
+    }
+}

@@ -191,7 +191,7 @@ async fn read_cold<E: Env>(
     upper: i64,
 ) -> Result<PartitionRead<FileOf<E>>, ErrorCode> {
     let began = env.now();
-    let read = env.run_blocking(|| cold.run_for_sending()).await;
+    let read = cold.run_on_pool(ColdRead::run_for_sending).await;
     let read = match read.map_err(|_| ErrorCode::KafkaStorageError)? {
         Ok(ColdRecords::Memory(slices)) => PartitionRead::of(slices),
         Ok(ColdRecords::File(run)) => PartitionRead::in_file(run),
