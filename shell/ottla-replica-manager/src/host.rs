@@ -24,6 +24,8 @@ pub struct ReplicaHandles<E: Env> {
     pub data_dirs: DataDirs<E>,
     pub meters: Arc<ReplicationMeters>,
     pub security: Arc<dyn HostSecurity<E>>,
+    /// The fetchers for each leader, unless `num.replica.fetchers` is set.
+    pub default_fetchers: u32,
 }
 
 /// The node's credentials and users.

@@ -55,6 +55,9 @@ fn explained(key: &str, layers: &Layers) -> Result<Explanation, String> {
             explanation.value = Some(ottla_env::os::processors().to_string());
             explanation.source = "the number of processors".to_owned();
         }
+        "num.replica.fetchers" => {
+            explanation.source = "default, or more with four or more processors".to_owned()
+        }
         "ottla.wal.size.max" => {
             explanation.source = "default, or an eighth of a small disk".to_owned()
         }

@@ -26,6 +26,7 @@ keys! {
         replica_fetch_response_max_bytes: i32 = "10485760", at_least(0),
             "replica.fetch.response.max.bytes", ReadOnly, Medium;
         /// Fetchers for each leader. Each has its own connection and a part of the partitions.
+        /// If it is not set, there is one for every two processors, but at most one for each 128 MiB of ottla.memory.budget, and at most 8.
         num_replica_fetchers: i32 = "1", at_least(1), "num.replica.fetchers", ClusterWide, High;
         /// Longest wait of a follower's fetch.
         replica_fetch_wait_max_ms: i32 = "500", Check::Any, "replica.fetch.wait.max.ms",

@@ -16,6 +16,7 @@ use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
+use crate::resource_limits::budget_bytes;
 use crate::security::keyring::{Keyring, PeerRole};
 use crate::security::users;
 
@@ -24,7 +25,9 @@ const ISR_ANSWER_MAX: Duration = Duration::from_secs(5);
 
 impl<E: Env> NodeHandles<E> {
     pub(crate) fn for_replicas(&self) -> ReplicaHandles<E> {
+        let budget = budget_bytes(self.config.get().ottla.memory_budget, self.env.memory_bytes());
         ReplicaHandles {
+            default_fetchers: default_fetchers(self.env.processors(), budget),
             env: self.env.clone(),
             identity: self.identity.clone(),
             config: self.config.shared(),
@@ -108,5 +111,36 @@ impl<E: Env> HostCluster<E> for ClusterAccess<E> {
 
     fn scrub_snapshot(&self) -> HostCall<'_, ()> {
         Box::pin(self.metadata.scrub_snapshot())
+    }
+}
+
+/// The fetchers for each leader, unless `num.replica.fetchers` is set. A fetcher uses one processor at a time, and a node usually
+/// follows at least two leaders. Each fetcher holds a response of up to `replica.fetch.response.max.bytes`, by default 10 MiB.
+fn default_fetchers(processors: usize, budget_bytes: u64) -> u32 {
+    const PROCESSORS_PER_FETCHER: u64 = 2;
+    const BUDGET_BYTES_PER_FETCHER: u64 = 128 << 20;
+    const FETCHERS_MAX: u64 = 8;
+    let by_processors = processors as u64 / PROCESSORS_PER_FETCHER;
+    let fetchers =
+        by_processors.min(budget_bytes / BUDGET_BYTES_PER_FETCHER).clamp(1, FETCHERS_MAX);
+    u32::try_from(fetchers).expect("the number is at most FETCHERS_MAX")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::default_fetchers;
+
+    #[test]
+    fn the_fetchers_grow_with_the_processors_and_the_budget() {
+        // Each row: processors, the budget in MiB, and fetchers.
+        let table =
+            [(1, 1024, 1), (3, 1024, 1), (8, 1024, 4), (8, 256, 2), (8, 16, 1), (64, 8192, 8)];
+        for (processors, budget_mib, expected) in table {
+            assert_eq!(
+                default_fetchers(processors, budget_mib << 20),
+                expected,
+                "{processors}, {budget_mib}"
+            );
+        }
     }
 }

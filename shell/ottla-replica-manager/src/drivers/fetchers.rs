@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::ClientOptions;
+use ottla_config::BrokerConfig;
 use ottla_env::{Env, Task};
 use ottla_log::DataDirs;
 use ottla_metadata::image::MetadataImage;
@@ -48,6 +49,8 @@ pub(crate) struct Fetchers<E: Env> {
     env: E,
     data_dirs: DataDirs<E>,
     config: SharedConfig,
+    /// The fetchers for each leader, unless `num.replica.fetchers` is set.
+    default_per_leader: u32,
     node_wide: Arc<ReplicaContext<E>>,
     meters: Arc<ReplicationMeters>,
     security: Arc<dyn HostSecurity<E>>,
@@ -73,7 +76,7 @@ struct FetcherState<E: Env> {
     by_leader: BTreeMap<FetcherKey, Arc<Members<E>>>,
     /// The fetcher of each partition that has a leader to follow.
     fetcher_of: BTreeMap<PartitionKey, (FetcherKey, Arc<HostedPartition<E>>)>,
-    /// The value of `num.replica.fetchers` for which the partitions are distributed.
+    /// The number of fetchers for each leader for which the partitions are distributed.
     per_leader: u32,
     tasks: Vec<Task>,
     stopped: bool,
@@ -100,6 +103,7 @@ impl<E: Env> Fetchers<E> {
             env,
             data_dirs,
             config,
+            default_per_leader: handles.default_fetchers,
             node_wide,
             meters,
             security,
@@ -153,8 +157,7 @@ impl<E: Env> Fetchers<E> {
         state: &mut FetcherState<E>,
         changed: &mut BTreeMap<FetcherKey, Arc<Members<E>>>,
     ) {
-        let wanted = self.config.get().replication.num_replica_fetchers;
-        let wanted = u32::try_from(wanted).unwrap_or(1).max(1);
+        let wanted = fetchers_per_leader(&self.config.get(), self.default_per_leader);
         if std::mem::replace(&mut state.per_leader, wanted) == wanted {
             return;
         }
@@ -310,6 +313,13 @@ impl<E: Env> Fetchers<E> {
             ..ClientOptions::default()
         }
     }
+}
+
+fn fetchers_per_leader(config: &BrokerConfig, default: u32) -> u32 {
+    if !config.layers.is_set("num.replica.fetchers") {
+        return default;
+    }
+    u32::try_from(config.replication.num_replica_fetchers).unwrap_or(1).max(1)
 }
 
 /// The number of the fetcher for a partition. A topic's partitions go to the fetchers in turn, and the first fetcher
