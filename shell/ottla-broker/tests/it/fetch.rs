@@ -484,3 +484,25 @@ fn a_session_of_unknown_partitions_is_not_kept() {
         node.broker.shutdown().await;
     });
 }
+
+/// Goal: the memory of a fetch follows the partitions that exist, however many the request names.
+#[test]
+fn a_fetch_of_far_more_partitions_than_exist_is_rejected() {
+    on_sim(async |place: Place<SimEnv>| {
+        let node = place.start(&[]).await;
+        node.create_topic("t", &[]).await;
+        let mut client = node.connect().await;
+        let naming = |count| {
+            let mut wide = request("t", 0);
+            let first = wide.topics[0].partitions[0].clone();
+            let partitions =
+                (0..count).map(|partition| FetchPartition { partition, ..first.clone() });
+            wide.topics[0].partitions = partitions.collect();
+            wide
+        };
+        assert_eq!(client.call(12, &naming(10_001)).await.responses[0].partitions.len(), 10_001);
+        client.post(12, &naming(10_002)).await;
+        assert!(client.is_closed().await);
+        node.broker.shutdown().await;
+    });
+}

@@ -77,6 +77,7 @@ pub(crate) async fn serve<E: Env>(
     if context.is_controller {
         return metadata_log(node, context, &request, phase).await;
     }
+    request::check_size(&request, node.metadata.image().topics.partition_count())?;
     let now = node.env.now();
     // Read the offset before the ACLs, so that no idle mark rests on older ones.
     let metadata_offset = node.metadata.image().next_offset;
