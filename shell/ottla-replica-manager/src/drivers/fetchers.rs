@@ -333,7 +333,16 @@ fn share_of((topic_id, index): PartitionKey, per_leader: u32) -> u32 {
 mod tests {
     use ottla_protocol::Uuid;
 
-    use super::share_of;
+    use super::{BTreeMap, BrokerConfig, fetchers_per_leader, share_of};
+
+    /// Goal: a number that is set holds, even if it is Kafka's default.
+    #[test]
+    fn the_default_number_of_fetchers_applies_only_if_none_is_set() {
+        let unset = BrokerConfig::defaults();
+        let one = BTreeMap::from([("num.replica.fetchers".to_owned(), "1".to_owned())]);
+        let set = unset.with_dynamic(one, BTreeMap::new()).unwrap();
+        assert_eq!([&unset, &set].map(|config| fetchers_per_leader(config, 4)), [4, 1]);
+    }
 
     /// Goal: both the partitions of one topic and many topics with one partition are spread evenly over the fetchers.
     #[test]

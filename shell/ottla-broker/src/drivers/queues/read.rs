@@ -15,7 +15,7 @@ use ottla_replica_manager::{HostedPartition, TierDelay, TierRead};
 
 use super::led::LedQueue;
 use super::settings::QueueSettings;
-use crate::log::{ReadError, ReadOptions, ReadOutcome, Slices};
+use crate::log::{ColdRead, ReadError, ReadOptions, ReadOutcome, Slices};
 
 /// The bytes that one step of a scan reads.
 const SCAN_BYTES: usize = 256 << 10;
@@ -208,7 +208,7 @@ impl<E: Env> LedQueue<E> {
         match self.partition.log.read(from, options)? {
             ReadOutcome::Hot(slices) => Ok(slices),
             ReadOutcome::Cold(cold) => {
-                cold.run_on_pool(crate::log::ColdRead::run).await.unwrap_or(Ok(Slices::empty(from)))
+                cold.run_on_pool(ColdRead::run).await.unwrap_or(Ok(Slices::empty(from)))
             }
         }
     }
