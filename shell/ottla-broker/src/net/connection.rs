@@ -57,12 +57,6 @@ const UNACKNOWLEDGED_MAX: usize = 256;
 const UNSENT_MAX: usize = 256 * 1024;
 /// A request of this size names thousands of partitions or members, unless it is a Produce request.
 const LONG_REQUEST_BYTES: usize = 128 * 1024;
-/// A partly received request may hold memory for this long without receiving more, if other connections wait for
-/// memory.
-const STALL_MAX: Duration = Duration::from_secs(5);
-/// Less progress than this within [`STALL_MAX`] counts as none. Otherwise a client could hold memory by sending a byte now and
-/// then.
-const STALL_BYTES: usize = 16 << 10;
 
 /// The reason for the end of a connection.
 #[derive(Debug)]
@@ -71,7 +65,7 @@ pub(crate) enum ConnectionEnd {
     Left,
     /// Nothing was sent or received for `connections.max.idle.ms`.
     Idle,
-    /// A partly received request held memory for [`STALL_MAX`] while other connections waited for memory.
+    /// A partly received request made no progress, and held memory while other connections waited for memory.
     Stalled,
     /// The client did not read its responses, at the expense of others.
     Unread(UnreadHarm),
@@ -142,8 +136,6 @@ pub(crate) struct ClientConnection<E: Env> {
     quotas: Option<Box<ConnectionQuotas>>,
     /// The client has exceeded a quota. Its next request waits until then.
     muted_until: Option<MonoTime>,
-    /// Since when the connection has held memory that others wait for, and the bytes that it has transferred since.
-    hoarding: Option<(MonoTime, usize)>,
     /// The part of the budget that the current request holds. `None` for a small request.
     request_memory: Option<Reservation>,
     unread: Option<UnreadResponses>,
@@ -188,7 +180,6 @@ impl<E: Env> ClientConnection<E> {
             login,
             quotas: None,
             muted_until: None,
-            hoarding: None,
             request_memory: None,
             unread: None,
             checked_at: now,
