@@ -15,6 +15,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::budget::{Budget, Reservation};
 use super::hello::Hello;
 use super::pool::{BUFFER_BYTES, BufferPool, LARGE_BYTES};
+use super::upload::UploadProgress;
 
 /// A partly received request of up to this many bytes is copied into a small block while the connection waits. The
 /// block does not count towards the budget.
@@ -29,6 +30,8 @@ const GROWTH: usize = 4;
 const PREVIOUS_MAX: usize = 512 * 1024;
 /// Room after a request in its own buffer. It takes the length field of the next one, which saves a read.
 const LOOKAHEAD: usize = 64;
+/// The maximum bytes of later requests that are received while a request is being served.
+const AHEAD_MAX: usize = 64 * 1024;
 /// Size of the length field before every request.
 const PREFIX: usize = 4;
 
@@ -65,7 +68,10 @@ pub(crate) struct Intake {
     reservation: Reservation,
     pool: Arc<BufferPool>,
     budget: Arc<Budget>,
-    /// Length of the previous request. The next one is probably about as large.
+    /// The progress of the request at the front of `bytes`.
+    pub(super) progress: UploadProgress,
+    /// Length of the previous request. The next one is probably about as large. It is 0 after a slow request, because the next one
+    /// would leave most of such a buffer empty for long.
     previous_length: usize,
     /// Size of the previous read. A client that sends many requests at once gets a large buffer, so that one read and one group
     /// commit take them all.
@@ -96,6 +102,7 @@ impl Intake {
             reservation,
             pool,
             budget,
+            progress: UploadProgress::default(),
             previous_length: 0,
             previous_read: 0,
             is_own_buffer: false,
@@ -110,7 +117,10 @@ impl Intake {
         if self.bytes.len() < PREFIX + length {
             return Ok(None);
         }
-        self.previous_length = length;
+        self.previous_length = if self.progress.is_slow() { 0 } else { length };
+        self.progress = UploadProgress::default();
+        self.reservation.is_slow = false;
+        self.leave_queue();
         self.is_known = true;
         self.bytes.advance(PREFIX);
         let bytes = self.bytes.split_to(length).freeze();
@@ -132,7 +142,7 @@ impl Intake {
             self.room_of_anonymous(needed);
             return Ok(&mut self.bytes);
         }
-        self.reservation.request_bytes = needed;
+        self.reservation.request_bytes = needed + LOOKAHEAD;
         let free = self.bytes.capacity() - arrived;
         let is_large = self.previous_length.max(self.previous_read) > BUFFER_BYTES / 2
             || arrived + ROOM_MIN > BUFFER_BYTES;
@@ -143,7 +153,7 @@ impl Intake {
         } else if needed == 0 && free < ROOM_MIN && self.previous_length > BUFFER_BYTES {
             // Read only a little: whatever this read brings would probably have to be copied to the next request's own buffer.
             self.bytes.reserve(LOOKAHEAD);
-        } else if self.reservation.bytes() < BUFFER_BYTES && self.budget.is_half_used() {
+        } else if self.reservation.bytes() < BUFFER_BYTES && self.reservation.must_be_exact() {
             self.room_exact(needed).await;
         } else if free >= ROOM_MIN && (needed <= arrived + free || needed > size) {
             // The rest of the request fits, or the request is larger than any buffer of the pool.
@@ -155,6 +165,7 @@ impl Intake {
             // Unserved complete requests fill the buffer while the caller receives more, so enlarge it.
             self.move_to_new_buffer(arrived + ROOM_MIN).await;
         }
+        self.leave_queue();
         Ok(&mut self.bytes)
     }
 
@@ -168,6 +179,32 @@ impl Intake {
             self.replace_buffer(BytesMut::with_capacity(self.bytes.len()));
         }
         self.reservation.release();
+    }
+
+    /// Checks whether the partly received request has become slow. Unless memory is plentiful, it then keeps only the bytes that
+    /// have arrived.
+    pub(super) fn check_progress(&mut self) {
+        if !self.progress.check() {
+            return;
+        }
+        self.reservation.is_slow = true;
+        if self.reservation.exceeds_share() {
+            self.replace_buffer(BytesMut::with_capacity(self.bytes.len()));
+            self.reservation.shrink_to(self.bytes.len());
+        }
+    }
+
+    /// See [`Reservation::leave_queue`].
+    #[inline]
+    pub(super) fn leave_queue(&mut self) {
+        self.reservation.leave_queue();
+    }
+
+    /// Whether more may be received while an earlier request is being served. That request may wait for as long as its client likes,
+    /// and no timer runs meanwhile. So a large request gets no memory yet.
+    pub(super) fn may_read_ahead(&self, limit: usize) -> bool {
+        let is_large = matches!(self.announced(limit), Ok(Some(length)) if length > AHEAD_MAX);
+        self.bytes.len() < AHEAD_MAX && !is_large
     }
 
     /// Whether a request has arrived in part.
@@ -188,16 +225,6 @@ impl Intake {
     /// Whether this connection occupies memory while other connections wait for some.
     pub(crate) fn starves_others(&self) -> bool {
         self.reservation.bytes() > 0 && self.budget.is_short()
-    }
-
-    /// See [`Budget::waits_for_node`].
-    pub(crate) fn waits_for_node(&self) -> bool {
-        self.budget.waits_for_node()
-    }
-
-    /// Number of bytes that have arrived and are not yet served.
-    pub(crate) fn len(&self) -> usize {
-        self.bytes.len()
     }
 
     /// Length of the next request, if its length field has arrived.

@@ -11,6 +11,7 @@ mod pending_logins;
 pub(crate) mod pace;
 pub(crate) mod report;
 
+mod upload;
 pub(crate) mod intake;
 mod low_watermark;
 mod outgoing;

@@ -21,22 +21,19 @@ use super::tls::{self, WithoutWaiting};
 use crate::memory_account::MemoryCharge;
 use crate::meters::ConnectionMeter;
 
-/// The maximum bytes of later requests that are received while a request is being served.
-const AHEAD_MAX: usize = 64 * 1024;
-
 /// Receives requests and sends responses.
 pub(crate) struct Socket<S: Stream> {
     stream: S,
     /// `None` on a listener without TLS.
     session: Option<Box<TlsSession>>,
-    intake: Intake,
+    pub(super) intake: Intake,
     pub(super) low_watermark: LowWatermark,
     pub(crate) meter: ConnectionMeter,
     pub(crate) outgoing: Outgoing<S::File>,
     /// The memory of `outgoing` after the last attempt to send.
     unsent_memory: MemoryCharge,
-    /// The last exchange was cancelled while bytes had arrived for which the budget had no memory.
-    lacks_memory: bool,
+    /// During the last exchange, bytes had arrived for which the budget had no memory.
+    pub(super) has_lacked_memory: bool,
     /// The client closed its side of the connection.
     pub(crate) ended: bool,
 }
@@ -85,7 +82,7 @@ impl<S: Stream> Socket<S> {
             meter,
             outgoing: Outgoing::default(),
             unsent_memory,
-            lacks_memory: false,
+            has_lacked_memory: false,
             ended: false,
         }
     }
@@ -104,8 +101,9 @@ impl<S: Stream> Socket<S> {
         frame
     }
 
-    /// Returns the read buffer to the pool before a long wait, if little is in it.
+    /// Call before a long time without reads. Returns the read buffer to the pool, if little is in it.
     pub(crate) fn release_memory(&mut self) {
+        self.intake.leave_queue();
         self.intake.release_memory();
     }
 
@@ -118,22 +116,13 @@ impl<S: Stream> Socket<S> {
         self.intake.is_partial()
     }
 
-    /// Whether a partly received request occupies memory while other connections wait for some.
-    ///
-    /// A connection that waits too is not to blame while the node is slow. But while the budget waits for a client, any of them may
-    /// be dead, and trying them one by one would take five seconds each.
-    pub(crate) fn starves_others(&self) -> bool {
-        let is_held_up = self.lacks_memory && self.intake.waits_for_node();
-        !is_held_up && self.intake.starves_others()
-    }
-
     /// Sends queued responses. Waits until it can send or receive more. Cancel-safe.
     pub(crate) async fn exchange(
         &mut self,
         may_receive: bool,
         frame_max: usize,
     ) -> Result<Moved, SocketError> {
-        self.lacks_memory = false;
+        self.has_lacked_memory = false;
         let sent = self.send()?;
         if sent > 0 && self.outgoing.is_empty() {
             return Ok(Moved { received: 0, sent });
@@ -148,6 +137,8 @@ impl<S: Stream> Socket<S> {
         }
         if may_receive {
             self.update_low_watermark()?;
+        } else {
+            self.intake.leave_queue();
         }
         tokio::select! {
             biased;
@@ -186,7 +177,7 @@ impl<S: Stream> Socket<S> {
         }
     }
 
-    /// Runs `work` to its end. Meanwhile sends responses, and receives up to [`AHEAD_MAX`] bytes. With `abandon`, the work is
+    /// Runs `work` to its end. Meanwhile sends responses, and receives a few later requests. With `abandon`, the work is
     /// cancelled if the client leaves.
     pub(crate) async fn drive<F: Future>(
         &mut self,
@@ -195,7 +186,7 @@ impl<S: Stream> Socket<S> {
         abandon: bool,
     ) -> Result<F::Output, SocketError> {
         loop {
-            let may_receive = self.intake.len() < AHEAD_MAX && !self.ended;
+            let may_receive = self.intake.may_read_ahead(frame_max) && !self.ended;
             let idle = !may_receive && self.outgoing.is_empty();
             tokio::select! {
                 biased;
@@ -256,7 +247,7 @@ impl<S: Stream> Socket<S> {
             let mut wait = None;
             let timed = poll_fn(|cx| {
                 let polled = buffer.as_mut().poll(cx);
-                self.lacks_memory = polled.is_pending();
+                self.has_lacked_memory |= polled.is_pending();
                 if polled.is_pending() && wait.is_none() {
                     wait = self.meter.begin_wait(WaitCause::Memory);
                 }

@@ -10,10 +10,11 @@ use ottla_protocol::records::BatchOptions;
 
 use crate::cluster::create_request;
 use crate::fetch;
-use crate::world::{Client, Node, Place, batch, on_sim, produce_request};
+use crate::world::{Client, Node, Place, batch, on_sim, produce_request, request_frame};
 
 const BUDGET: [(&str, &str); 1] = [("ottla.memory.budget", "16777216")];
 const QUARTER: f64 = (4 << 20) as f64;
+const REQUESTS: &str = "ottla_memory_bytes{purpose=\"requests\"}";
 const RESPONSES: &str = "ottla_memory_bytes{purpose=\"responses\"}";
 
 async fn start(place: &Place<SimEnv>, partitions: i32) -> Node<SimEnv> {
@@ -53,6 +54,20 @@ async fn post_from(
     clients
 }
 
+/// Starts clients that each announce a request, send a part of it in two pieces, and then nothing.
+async fn stall(node: &Node<SimEnv>, count: usize, announced_bytes: i32, sent_bytes: usize) {
+    for _ in 0..count {
+        let mut client = node.connect().await;
+        let env = node.env.clone();
+        node.env.spawn("stalled", async move {
+            client.send(&[&announced_bytes.to_be_bytes()[..], &vec![0; sent_bytes]].concat()).await;
+            env.sleep(Duration::from_millis(5)).await;
+            client.send(&[0; 100]).await;
+            std::future::pending::<()>().await;
+        });
+    }
+}
+
 async fn count_closed(clients: Vec<Client<SimEnv>>) -> usize {
     let mut closed = 0;
     for mut client in clients {
@@ -84,24 +99,97 @@ fn waiting_fetches_delay_no_producer_and_all_get_the_next_record() {
 }
 
 #[test]
-fn large_requests_that_fill_the_budget_and_stall_delay_no_small_one_and_are_closed_together() {
+fn large_requests_that_fill_the_budget_and_stall_delay_no_small_one_and_are_closed() {
     on_sim(async |place| {
         let node = start(&place, 1).await;
-        let mut uploaders = Vec::new();
-        for _ in 0..40 {
-            let mut client = node.connect().await;
-            client.send(&[&250_000_i32.to_be_bytes()[..], &[0; 60_000]].concat()).await;
-            node.env.sleep(Duration::from_millis(5)).await;
-            client.send(&[0; 100]).await;
-            uploaders.push(client);
-        }
-        assert!(node.metric("ottla_memory_bytes{purpose=\"requests\"}").await > QUARTER * 0.8);
+        stall(&node, 40, 250_000, 60_000).await;
+        node.env.sleep(Duration::from_millis(100)).await;
+        assert!(node.metric(REQUESTS).await > QUARTER * 0.7);
         let began = node.env.now();
         write(&node, "t", 0, 1000).await;
         assert!(node.env.now().since(began) < Duration::from_secs(1));
         node.env.sleep(Duration::from_secs(11)).await;
         write(&node, "t", 0, 900_000).await;
         assert!(node.env.now().since(began) < Duration::from_secs(17));
+    });
+}
+
+/// The uploads need more than twice the memory for requests, and some wait for it longer than a connection may be idle.
+#[test]
+fn slow_uploads_all_arrive_within_the_budget_and_delay_no_nearby_producer() {
+    const UPLOADERS: usize = 20;
+    on_sim(async |place| {
+        let node = place.start(&[BUDGET[0], ("connections.max.idle.ms", "6000")]).await;
+        node.create_topic("t", &[]).await;
+        let records = batch(BatchOptions::default(), &[&"x".repeat(500_000)]);
+        let frame = request_frame(9, 1, &produce_request("t", records));
+        let (codes, mut answered) = tokio::sync::mpsc::channel(2 * UPLOADERS);
+        for _ in 0..UPLOADERS {
+            let mut far = node.connect().await;
+            let frame = frame.clone();
+            let codes = codes.clone();
+            let env = node.env.clone();
+            node.env.spawn("uploader", async move {
+                for _ in 0..2 {
+                    for piece in frame.chunks(5000) {
+                        env.sleep(Duration::from_millis(100)).await;
+                        far.send(piece).await;
+                    }
+                    let response = far.try_answer::<ProduceRequest>(9, 1).await;
+                    let code =
+                        response.map(|all| all.responses[0].partition_responses[0].error_code);
+                    codes.try_send(code).unwrap();
+                }
+            });
+        }
+        drop(codes);
+        for _ in 0..15 {
+            node.env.sleep(Duration::from_secs(2)).await;
+            let began = node.env.now();
+            write(&node, "t", 0, 500_000).await;
+            assert!(node.env.now().since(began) < Duration::from_secs(1));
+            assert!(node.metric(REQUESTS).await <= QUARTER);
+        }
+        for _ in 0..2 * UPLOADERS {
+            assert_eq!(answered.recv().await, Some(Some(0)));
+        }
+    });
+}
+
+#[test]
+fn an_upload_that_waits_behind_stalled_ones_keeps_its_connection() {
+    on_sim(async |place| {
+        let node = start(&place, 1).await;
+        stall(&node, 12, 1_000_000, 900_000).await;
+        node.env.sleep(Duration::from_secs(1)).await;
+        write(&node, "t", 0, 900_000).await;
+    });
+}
+
+#[test]
+fn stalled_uploads_that_announce_more_than_the_budget_delay_no_producer() {
+    on_sim(async |place| {
+        let node = start(&place, 1).await;
+        stall(&node, 40, 100_000_000, 200_000).await;
+        node.env.sleep(Duration::from_secs(1)).await;
+        let began = node.env.now();
+        write(&node, "t", 0, 400_000).await;
+        assert!(node.env.now().since(began) < Duration::from_secs(1));
+    });
+}
+
+#[test]
+fn a_large_request_after_a_waiting_fetch_gets_no_memory_until_its_turn() {
+    on_sim(async |place| {
+        let node = start(&place, 1).await;
+        let request = FetchRequest { max_wait_ms: 600_000, ..fetch_of(1, 1000) };
+        let mut client = node.connect().await;
+        client.post(12, &request).await;
+        client.send(&[&900_000_i32.to_be_bytes()[..], &[0; 30_000]].concat()).await;
+        node.env.sleep(Duration::from_secs(1)).await;
+        client.send(&[0; 100]).await;
+        node.env.sleep(Duration::from_secs(1)).await;
+        assert!(node.metric(REQUESTS).await <= 65_536.0);
     });
 }
 
@@ -132,6 +220,25 @@ fn a_producer_that_waits_for_memory_behind_a_slow_disk_keeps_its_connection() {
         for _ in 0..20 {
             assert_eq!(answered.recv().await, Some(0));
         }
+    });
+}
+
+#[test]
+fn write_buffers_grow_with_the_budget_and_shrink_under_little_load() {
+    const BUFFERS: &str = "ottla_memory_bytes{purpose=\"write_buffers\"}";
+    const MIB: f64 = (1 << 20) as f64;
+    on_sim(async |place| {
+        let node = place.start(&[("ottla.memory.budget", "4294967296")]).await;
+        node.create_topic("t", &[]).await;
+        for _ in 0..60 {
+            write(&node, "t", 0, 900_000).await;
+        }
+        assert!(node.metric(BUFFERS).await > 48.0 * MIB);
+        for _ in 0..25 {
+            node.env.sleep(Duration::from_secs(1)).await;
+            write(&node, "t", 0, 10).await;
+        }
+        assert!(node.metric(BUFFERS).await <= 28.0 * MIB);
     });
 }
 

@@ -151,17 +151,7 @@ impl<E: Env> Client<E> {
     /// Sends a request without waiting for the response.
     pub(crate) async fn post<R: Request>(&mut self, version: i16, request: &R) -> i32 {
         self.correlation_id += 1;
-        let header = RequestHeader {
-            request_api_key: R::KEY.code(),
-            request_api_version: version,
-            correlation_id: self.correlation_id,
-            client_id: Some(Str::from_static("it")),
-            ..RequestHeader::default()
-        };
-        let mut encoder = Encoder::new();
-        header.encode(&mut encoder, R::KEY.request_header_version(version)).unwrap();
-        request.encode(&mut encoder, version).unwrap();
-        self.send(&framed(&encoder.into_bytes())).await;
+        self.send(&request_frame(version, self.correlation_id, request)).await;
         self.correlation_id
     }
 
@@ -274,6 +264,21 @@ pub(crate) fn batch(options: BatchOptions, values: &[&str]) -> Bytes {
         builder.push(1_700_000_000_000 + at as i64, None, Some(value.as_bytes()), &[]);
     }
     builder.build()
+}
+
+/// A request with its header and its length field.
+pub(crate) fn request_frame<R: Request>(version: i16, correlation_id: i32, request: &R) -> Vec<u8> {
+    let header = RequestHeader {
+        request_api_key: R::KEY.code(),
+        request_api_version: version,
+        correlation_id,
+        client_id: Some(Str::from_static("it")),
+        ..RequestHeader::default()
+    };
+    let mut encoder = Encoder::new();
+    header.encode(&mut encoder, R::KEY.request_header_version(version)).unwrap();
+    request.encode(&mut encoder, version).unwrap();
+    framed(&encoder.into_bytes())
 }
 
 pub(crate) fn framed(body: &[u8]) -> Vec<u8> {

@@ -2,9 +2,12 @@
 
 use std::future::Future;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use super::Budget;
+use super::{Budget, Reservation};
+
+const MIB: usize = 1 << 20;
 
 /// Whether `future` completes when polled once.
 fn ready<F: Future<Output = ()>>(future: F) -> bool {
@@ -12,25 +15,28 @@ fn ready<F: Future<Output = ()>>(future: F) -> bool {
     matches!(future.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(()))
 }
 
+fn request(budget: &Arc<Budget>, bytes: usize, is_slow: bool) -> Reservation {
+    let mut reservation = budget.reserve();
+    reservation.request_bytes = bytes;
+    reservation.is_slow = is_slow;
+    reservation
+}
+
 /// Goal: only one reservation can exceed the limit, and dropped reservations return their bytes.
 #[test]
-fn the_limit_holds_for_all_but_one_overdraft() {
-    let budget = Budget::new(100);
-    let mut first = budget.reserve();
-    let mut second = budget.reserve();
-    let mut third = budget.reserve();
-    assert!(ready(first.grow_to(80)));
-    assert!(ready(second.grow_to(20)));
-    assert_eq!(budget.used(), 100);
-    // The first reservation that asks for too much gets the overdraft, the next one waits.
-    assert!(ready(second.grow_to(50)));
-    assert!(!ready(third.grow_to(1)));
-    assert_eq!(third.bytes(), 0);
+fn the_limit_holds_for_all_but_one_request() {
+    let budget = Budget::new(80);
+    let [mut first, mut second] = [(); 2].map(|()| request(&budget, 1000, false));
+    assert!(ready(second.grow_to(20)) && ready(second.grow_to(1000)));
+    assert!(
+        !ready(first.grow_to(1)),
+        "a request that cannot end in the shared half gets none of it"
+    );
+    assert_eq!((first.bytes(), budget.used()), (0, 1000));
     assert!(!budget.is_short(), "a cancelled wait does not count");
-    drop(first);
-    assert!(ready(third.grow_to(10)));
     drop(second);
-    drop(third);
+    assert!(ready(first.grow_to(1000)));
+    drop(first);
     assert_eq!(budget.used(), 0);
 }
 
@@ -51,11 +57,9 @@ fn a_share_belongs_to_its_request() {
 /// Goal: a release wakes a waiting reservation. Method: poll, release, poll again.
 #[test]
 fn a_release_wakes_a_waiter() {
-    let budget = Budget::new(10);
-    let mut first = budget.reserve();
-    let mut overdrawn = budget.reserve();
-    assert!(ready(first.grow_to(10)));
-    assert!(ready(overdrawn.grow_to(5)));
+    let budget = Budget::new(16);
+    let [mut first, mut reserved] = [(); 2].map(|()| budget.reserve());
+    assert!(ready(first.grow_to(8)) && ready(reserved.grow_to(5)));
     let mut third = budget.reserve();
     let mut wait = pin!(third.grow_to(4));
     let mut cx = Context::from_waker(Waker::noop());
@@ -65,15 +69,45 @@ fn a_release_wakes_a_waiter() {
     assert!(wait.as_mut().poll(&mut cx).is_ready());
 }
 
-/// Goal: not even the first step of a large request takes the part that is kept for small ones.
+/// Goal: not even the first step of a request takes a part that is kept for smaller or quicker ones.
 #[test]
-fn large_requests_leave_an_eighth_to_small_ones() {
-    let budget = Budget::new(8 << 20);
-    let [mut bulk, mut overdrawn, mut large, mut small] = [(); 4].map(|()| budget.reserve());
-    assert!(ready(bulk.grow_to(7 << 20)));
-    assert!(ready(overdrawn.grow_to(200_000)));
-    large.request_bytes = 1 << 20;
-    assert!(!ready(large.grow_to(16_000)));
-    assert!(!small.try_grow_to(16_000));
-    assert!(ready(small.grow_to(16_000)));
+fn large_and_slow_requests_leave_memory_to_the_others() {
+    let budget = Budget::new(8 * MIB);
+    let mut held = Vec::new();
+    for (bytes, is_slow, expected_mib) in
+        [(MIB, true, 5), (MIB / 8, true, 6), (MIB, false, 7), (MIB / 8, false, 8)]
+    {
+        loop {
+            let mut next = request(&budget, bytes, is_slow);
+            if !ready(next.grow_to(1000)) {
+                break;
+            }
+            assert!(ready(next.grow_to(bytes)));
+            held.push(next);
+        }
+        assert_eq!(budget.used(), expected_mib * MIB);
+    }
+    assert!(!budget.reserve().try_grow_to(1));
+}
+
+#[test]
+fn a_cancelled_wait_keeps_its_place_in_the_queue() {
+    let budget = Budget::new(8 * MIB);
+    let [mut first, mut second, mut third] = [(); 3].map(|()| request(&budget, 3 * MIB, true));
+    assert!(ready(first.grow_to(2 * MIB)));
+    assert!(!ready(second.grow_to(2 * MIB)) && !ready(third.grow_to(2 * MIB)));
+    drop(first);
+    assert!(!ready(third.grow_to(2 * MIB)));
+    assert!(ready(second.grow_to(2 * MIB)) && ready(second.grow_to(3 * MIB)));
+}
+
+#[test]
+fn a_buffer_that_outgrows_its_request_does_not_wait_with_permits() {
+    let budget = Budget::new(80);
+    let [mut shared, mut first, mut second] = [(); 3].map(|()| budget.reserve());
+    assert!(ready(shared.grow_to(40)) && ready(first.grow_to(20)) && ready(second.grow_to(20)));
+    assert!(!ready(first.grow_to(30)) && !ready(second.grow_to(30)));
+    assert!(ready(first.grow_to(30)));
+    drop([shared, first, second]);
+    assert_eq!(budget.used(), 0);
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use ottla_env::{Env, MonoTime};
 
-use super::{ClientConnection, ConnectionEnd, STALL_BYTES, STALL_MAX};
+use super::{ClientConnection, ConnectionEnd};
+use crate::net::upload::{STALL_BYTES, STALL_MAX};
 
 /// The reason why a connection with unread responses is closed.
 #[derive(Debug)]
@@ -74,11 +75,12 @@ impl<E: Env> ClientConnection<E> {
         };
         unread.check_at = now + STALL_MAX;
         let stalled_for = unread.stalled_for(self.socket.send_queue_bytes(), now);
+        // The client's next requests are not read until it has taken these responses, and they keep their memory meanwhile.
+        let holds_requests = !self.has_room() && self.socket.intake.starves_others();
         let outgoing = &mut self.socket.outgoing;
-        if stalled_for >= STALL_MAX
-            && outgoing.memory_bytes() > STALL_BYTES
-            && self.node.response_memory.is_exceeded()
-        {
+        let holds_responses =
+            outgoing.memory_bytes() > STALL_BYTES && self.node.response_memory.is_exceeded();
+        if stalled_for >= STALL_MAX && (holds_requests || holds_responses) {
             return Err(ConnectionEnd::Unread(UnreadHarm::Memory));
         }
         if stalled_for >= DELETED_STALL_MAX && outgoing.has_deleted_file() {

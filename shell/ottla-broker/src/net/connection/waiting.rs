@@ -6,10 +6,7 @@ use ottla_env::{Env, MonoTime};
 use ottla_protocol::ErrorCode;
 use tokio::sync::Notify;
 
-use super::{
-    ClientConnection, ConnectionEnd, STALL_BYTES, STALL_MAX, UNACKNOWLEDGED_MAX, UNSENT_MAX,
-    check_node,
-};
+use super::{ClientConnection, ConnectionEnd, UNACKNOWLEDGED_MAX, UNSENT_MAX, check_node};
 use crate::api::handlers::produce::Unacknowledged;
 use crate::net::low_watermark;
 use crate::net::socket::Moved;
@@ -40,6 +37,10 @@ impl<E: Env> ClientConnection<E> {
         self.arm();
         let may_receive = !draining && self.has_room() && !self.socket.ended;
         let may_exchange = may_receive || !self.socket.outgoing.is_empty();
+        let awaits_rest_since =
+            (may_receive && self.socket.is_mid_frame()).then(|| self.node.env.now());
+        let mut received = 0;
+        let mut is_alarm_due = false;
         let ClientConnection {
             node, socket, limits, phase, unacknowledged, alarm, replicated, ..
         } = self;
@@ -48,9 +49,11 @@ impl<E: Env> ClientConnection<E> {
             biased;
             () = progress_of(node, oldest, replicated), if oldest.is_some() => {}
             moved = socket.exchange(may_receive, limits.frame_bytes), if may_exchange => {
-                self.note(moved?);
+                let moved = moved?;
+                received = moved.received;
+                self.note(moved);
             }
-            () = alarm => self.check_time()?,
+            () = alarm => is_alarm_due = true,
             () = &mut self.until_draining, if !draining => {
                 // This future also completes if the node was dropped without ever draining. End the connection in that case.
                 if *phase.borrow() == NodePhase::Serving {
@@ -59,7 +62,20 @@ impl<E: Env> ClientConnection<E> {
             }
             () = reached(phase, NodePhase::Closing), if draining => return Err(ConnectionEnd::Stopping),
         }
-        Ok(())
+        self.note_wait(awaits_rest_since, received);
+        if is_alarm_due { self.check_time() } else { Ok(()) }
+    }
+
+    /// Counts a wait for the rest of a request against the client, unless the node had no memory to read it.
+    fn note_wait(&mut self, awaits_rest_since: Option<MonoTime>, received: usize) {
+        let has_lacked_memory = self.socket.has_lacked_memory;
+        if has_lacked_memory {
+            self.active_at = self.node.env.now();
+        }
+        if let Some(since) = awaits_rest_since {
+            let until = if has_lacked_memory { since } else { self.node.env.now() };
+            self.socket.intake.progress.note(until.since(since), received);
+        }
     }
 
     /// Answers the Produce requests whose records are committed, and sends what the socket takes.
@@ -176,9 +192,6 @@ impl<E: Env> ClientConnection<E> {
         self.note_unread(moved.sent);
         if moved.received + moved.sent > 0 {
             self.active_at = self.node.env.now();
-            if let Some((_, bytes)) = &mut self.hoarding {
-                *bytes += moved.received + moved.sent;
-            }
         }
     }
 
@@ -193,8 +206,9 @@ impl<E: Env> ClientConnection<E> {
 
     fn next_deadline(&self) -> MonoTime {
         let mut next = self.active_at + self.limits.idle;
-        if self.socket.is_mid_frame() {
-            next = next.min(self.active_at.max(self.checked_at) + STALL_MAX);
+        if self.socket.is_mid_frame() && self.has_room() {
+            let delay = self.socket.intake.progress.check_delay();
+            next = next.min(self.active_at.max(self.checked_at) + delay);
         }
         if self.socket.may_hide_progress() {
             next = next.min(self.active_at + low_watermark::WAIT_MAX);
@@ -218,9 +232,6 @@ impl<E: Env> ClientConnection<E> {
         while self.unacknowledged.front().is_some_and(|oldest| oldest.deadline <= now) {
             self.answer_oldest(Some(ErrorCode::RequestTimedOut))?;
         }
-        if now >= self.active_at + low_watermark::WAIT_MAX && self.socket.may_hide_progress() {
-            self.socket.low_watermark.suspend();
-        }
         if now >= self.active_at + self.limits.idle {
             return Err(ConnectionEnd::Idle);
         }
@@ -228,8 +239,12 @@ impl<E: Env> ClientConnection<E> {
             self.socket.meter.set_muted(false);
             self.active_at = now;
         }
-        if self.is_stalled(now) {
+        self.socket.intake.check_progress();
+        if self.is_stalled() {
             return Err(ConnectionEnd::Stalled);
+        }
+        if now >= self.active_at + low_watermark::WAIT_MAX && self.socket.may_hide_progress() {
+            self.socket.low_watermark.suspend();
         }
         self.check_unread(now)?;
         self.checked_at = now;
@@ -240,14 +255,10 @@ impl<E: Env> ClientConnection<E> {
     }
 
     /// Whether other connections wait for this one's memory, and it makes next to no progress.
-    fn is_stalled(&mut self, now: MonoTime) -> bool {
-        if !self.socket.starves_others() {
-            self.hoarding = None;
-            return false;
-        }
-        let slow = self.hoarding.filter(|(_, bytes)| *bytes < STALL_BYTES);
-        let (since, _) = *self.hoarding.insert(slow.unwrap_or((now, 0)));
-        now >= self.active_at.min(since) + STALL_MAX
+    fn is_stalled(&self) -> bool {
+        let intake = &self.socket.intake;
+        let may_have_sent = self.socket.has_lacked_memory || self.socket.may_hide_progress();
+        intake.progress.is_stalled() && !may_have_sent && intake.starves_others()
     }
 }
 

@@ -93,7 +93,7 @@ fn a_length_field_allocates_no_memory() {
     assert!(buffer(&mut intake).unwrap().capacity() <= BUFFER_BYTES);
     intake.release_memory();
     assert!(intake.bytes.capacity() <= 128);
-    assert_eq!(intake.len(), 104);
+    assert_eq!(intake.bytes.len(), 104);
 }
 
 /// Goal: in a stream of large requests, each is read straight into a buffer that it fills.
