@@ -14,7 +14,7 @@ use ottla_env::Env;
 use ottla_env::os::OsEnv;
 
 use crate::error::{HttpError, HttpResult};
-use crate::memory::{HeldMemory, HttpMemory};
+use crate::memory::{self, HeldMemory, HttpMemory};
 use crate::started::StartedNode;
 use crate::work::{self, SHORT_BYTES_MAX};
 
@@ -24,8 +24,10 @@ const BODY_BYTES_MAX: usize = 32 << 20;
 pub const BODY_COPIES: usize = 3;
 /// The highest possible compression ratio of gzip.
 const GZIP_RATIO_MAX: usize = 1032;
-/// Time limit for a whole body.
+/// Time limit for a whole body, and again for the wait of a slow body for its turn.
 const BODY_TIME_MAX: Duration = Duration::from_secs(60);
+/// A body is slow once it lags this far behind a rate of one byte in a microsecond, which is 1 MB/s.
+const SLOW_LAG: Duration = Duration::from_millis(300);
 /// Memory is reserved in advance for the announced `Content-Length`, but only up to this size.
 const RESERVED_BYTES_MAX: usize = 256 << 10;
 
@@ -60,8 +62,7 @@ pub async fn read(
     if body.is_end_stream() {
         return Ok((Bytes::new(), held));
     }
-    let received = env.timeout(BODY_TIME_MAX, receive(body, limit, &mut held)).await;
-    let bytes = received.map_err(|_| HttpError::new(408, "the body did not arrive in time"))??;
+    let bytes = receive(env, memory, body, limit, &mut held).await?;
     let bytes = match is_packed {
         true => {
             let is_long = bytes.len() > SHORT_BYTES_MAX / GZIP_RATIO_MAX;
@@ -80,18 +81,45 @@ pub async fn next_chunk(body: &mut Incoming) -> HttpResult<Option<Bytes>> {
     Ok(frame.and_then(|frame| frame.into_data().ok()))
 }
 
-async fn receive(mut body: Incoming, limit: usize, held: &mut HeldMemory) -> HttpResult<Vec<u8>> {
+async fn receive(
+    env: &OsEnv,
+    memory: &HttpMemory,
+    mut body: Incoming,
+    limit: usize,
+    held: &mut HeldMemory,
+) -> HttpResult<Vec<u8>> {
     let announced = usize::try_from(body.size_hint().lower()).ok().filter(|bytes| *bytes <= limit);
-    let reserved = announced.ok_or_else(|| too_large(limit))?.min(RESERVED_BYTES_MAX);
+    let announced = announced.ok_or_else(|| too_large(limit))?;
+    let mut reserved = announced.min(RESERVED_BYTES_MAX);
     held.resize(reserved)?;
     let mut bytes = Vec::with_capacity(reserved);
-    while let Some(piece) = next_chunk(&mut body).await? {
+    let mut turn = None;
+    let mut began = env.now();
+    let late = |_| HttpError::new(408, "the body did not arrive in time");
+    loop {
+        let time_left = BODY_TIME_MAX.saturating_sub(env.now().since(began));
+        let Some(piece) = env.timeout(time_left, next_chunk(&mut body)).await.map_err(late)??
+        else {
+            break;
+        };
         if bytes.len() + piece.len() > limit {
             return Err(too_large(limit));
         }
-        held.resize(reserved.max((bytes.len() + piece.len()) * BODY_COPIES))?;
+        held.resize(reserved.max(bytes.len() + piece.len()))?;
         bytes.extend_from_slice(&piece);
+        let now = env.now();
+        let is_slow = now.since(began) > SLOW_LAG + Duration::from_micros(bytes.len() as u64);
+        if is_slow && bytes.len() < announced && turn.is_none() && memory.is_busy() {
+            reserved = 0;
+            bytes.shrink_to_fit();
+            held.resize(bytes.len())?;
+            let waited = env.timeout(BODY_TIME_MAX, memory.slow_body_turn(announced)).await;
+            turn = Some(waited.map_err(|_| memory::in_use())?);
+            // The node has not read meanwhile, so the wait does not count against the client.
+            began = began + env.now().since(now);
+        }
     }
+    held.resize(bytes.len() * BODY_COPIES)?;
     Ok(bytes)
 }
 

@@ -139,7 +139,12 @@ impl RecordStream {
                 () if self.splitter.waiting_bytes() > bytes_max => {
                     return Err(request_body::too_large(bytes_max));
                 }
-                () => self.receive().await?,
+                () => {
+                    // Only the text of the next object stays in memory while a slow client sends its rest.
+                    drop(objects);
+                    memory.resize(self.splitter.waiting_bytes())?;
+                    self.receive().await?;
+                }
             }
         }
     }
