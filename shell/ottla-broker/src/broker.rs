@@ -176,7 +176,7 @@ impl<E: Env> Broker<E> {
         tasks.drivers.extend([isr_driver(&node).start(), directory_driver(&node).start()]);
         tasks.drivers.extend([node.moves.start(), node.queues.start()]);
         let handles = node.handles().for_replicas();
-        tasks.drivers.extend(start_cleaner(&handles));
+        tasks.drivers.extend(start_cleaner(&handles, limits.requests));
         tasks.drivers.extend(start_repairs(&handles, &node.cluster, node.partitions.node_wide()));
         // The dynamic settings may have other keystores, truststores and limits than the static ones.
         node.config.refresh_keyring(&env).await;
@@ -433,7 +433,9 @@ pub(crate) async fn open_stopped<E: Env>(
 fn resource_limits<E: Env>(env: &E, config: &BrokerConfig) -> ResourceLimits {
     let memory = env.memory_bytes();
     let files = env.open_files_max();
-    let limits = ResourceLimits::new(config.ottla.memory_budget, memory, files, config.is_broker());
+    let data_dir_count = 1 + config.more_data_dirs.len();
+    let budget = config.ottla.memory_budget;
+    let limits = ResourceLimits::new(budget, memory, files, data_dir_count, config.is_broker());
     tracing::debug!(memory, files, ?limits, "limits for the memory and open files of this node");
     limits
 }
@@ -464,12 +466,11 @@ fn data_dir_options(
         aside_retention_ms: config.ottla.aside_retention_ms,
         producer_check_ms: config.log.producer_check_interval_ms.unsigned_abs().into(),
         handles_max: limits.log_files,
+        buffer_budget_bytes: limits.buffers,
         ..DataDirOptions::new(folder)
     };
     let wal_cap_bytes = config.ottla.wal_size_max.unsigned_abs();
-    folders
-        .map(|folder| of(folder).with_wal_cap(wal_cap_bytes).with_buffers(limits.buffers))
-        .collect()
+    folders.map(|folder| of(folder).with_wal_cap(wal_cap_bytes)).collect()
 }
 
 /// Applies changed limits, and logs when memory delays clients, until the node drains.

@@ -10,9 +10,13 @@ const MEMORY_MAX: u64 = 1 << 30;
 const MEMORY_PARTS: u64 = 4;
 /// The budget divided by this is the limit for requests that are being received.
 const REQUESTS_PARTS: u64 = 4;
-/// The budget divided by this is the limit for staging buffers. More than `BUFFERS_MAX` would not help them.
+/// The budget divided by this is the most for staging buffers.
 const BUFFERS_PARTS: u64 = 4;
-const BUFFERS_MAX: u64 = 48 << 20;
+/// Staging buffers get this much for each data directory, for each [`BUDGET_STEP`] of the budget, or for each [`MEMORY_STEP`] of the
+/// machine's memory, whichever gives the most. More did not help one directory on two processors.
+const BUFFERS_STEP: u64 = 48 << 20;
+const BUDGET_STEP: u64 = 1 << 30;
+const MEMORY_STEP: u64 = 16 << 30;
 /// The limit of open files divided by this is for logs. More than `LOG_FILES_MAX` would not help them.
 const LOG_FILES_PARTS: u64 = 8;
 const LOG_FILES_MAX: u64 = 4096;
@@ -28,7 +32,8 @@ const CONTROLLER_MIN: u64 = 256;
 /// The limits of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ResourceLimits {
-    /// Memory for requests that are being received, in bytes. Waiting requests and unsent responses each get as much.
+    /// Memory for requests that are being received, in bytes. Waiting requests, unsent responses and the log cleaner each get as
+    /// much.
     pub(crate) requests: usize,
     /// Memory for the staging buffers of all data directories, in bytes.
     pub(crate) buffers: usize,
@@ -47,9 +52,12 @@ impl ResourceLimits {
         budget: i64,
         memory: Option<u64>,
         files: Option<u64>,
+        data_dir_count: usize,
         is_broker: bool,
     ) -> ResourceLimits {
         let budget = budget_bytes(budget, memory);
+        let steps = (budget / BUDGET_STEP).max(memory.unwrap_or(0) / MEMORY_STEP);
+        let buffers_max = BUFFERS_STEP * steps.max(data_dir_count as u64).max(1);
         let files = files.unwrap_or(u64::MAX);
         let log_files = (files / LOG_FILES_PARTS).min(LOG_FILES_MAX);
         // Readers may still use files that the log has closed: allow for half as many again.
@@ -61,7 +69,7 @@ impl ResourceLimits {
         let whole = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
         ResourceLimits {
             requests: whole((budget / REQUESTS_PARTS).max(1 << 20)),
-            buffers: whole((budget / BUFFERS_PARTS).clamp(4 << 20, BUFFERS_MAX)),
+            buffers: whole((budget / BUFFERS_PARTS).clamp(4 << 20, buffers_max)),
             log_files: whole(log_files),
             connections: whole(places - controller),
             controller_connections: whole(controller),
@@ -79,18 +87,38 @@ pub(crate) fn budget_bytes(budget: i64, memory: Option<u64>) -> u64 {
 mod tests {
     use super::ResourceLimits;
 
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    fn staging_buffers_grow_with_the_budget_the_machine_and_the_directories() {
+        // budget, memory in GiB, directories | buffers in MiB
+        let table = [
+            ((-1, 1, 1), 48),
+            ((-1, 1, 4), 64),
+            ((-1, 24, 1), 48),
+            ((-1, 24, 4), 192),
+            ((-1, 32, 1), 96),
+            ((-1, 512, 1), 256),
+            ((8 << 30, 24, 1), 384),
+        ];
+        for ((budget, memory_gib, directories), expected) in table {
+            let found =
+                ResourceLimits::new(budget, Some(memory_gib << 30), None, directories, true);
+            assert_eq!(found.buffers / MIB, expected, "{budget} {memory_gib} {directories}");
+        }
+    }
+
     #[test]
     fn limits_for_typical_machines() {
-        const MIB: usize = 1 << 20;
         // budget, memory, open files | requests, buffers, log files, connections of clients and to controllers
         let table = [
-            ((-1, Some(64 << 30), Some(1 << 20)), (256 * MIB, 48 * MIB, 4096, 977_235, 65_149)),
+            ((-1, Some(64 << 30), Some(1 << 20)), (256 * MIB, 192 * MIB, 4096, 977_235, 65_149)),
             ((-1, Some(128 << 20), Some(1024)), (8 * MIB, 8 * MIB, 128, 588, 196)),
             ((8 << 20, Some(64 << 30), Some(256)), (2 * MIB, 4 * MIB, 32, 120, 40)),
             ((-1, None, Some(60)), (256 * MIB, 48 * MIB, 7, 1, 1)),
         ];
         for ((budget, memory, files), expected) in table {
-            let found = ResourceLimits::new(budget, memory, files, true);
+            let found = ResourceLimits::new(budget, memory, files, 1, true);
             let ResourceLimits {
                 requests,
                 buffers,
@@ -101,9 +129,9 @@ mod tests {
             let all = (requests, buffers, log_files, connections, controller_connections);
             assert_eq!(all, expected, "{budget} {memory:?} {files:?}");
         }
-        assert_eq!(ResourceLimits::new(-1, None, Some(1024), false).controller_connections, 783);
+        assert_eq!(ResourceLimits::new(-1, None, Some(1024), 1, false).controller_connections, 783);
         assert!(
-            ResourceLimits::new(-1, None, None, true).connections > 1 << 30,
+            ResourceLimits::new(-1, None, None, 1, true).connections > 1 << 30,
             "unlimited files allow any number of connections"
         );
     }

@@ -53,6 +53,9 @@ const CLOSE_TRIES: usize = 12;
 
 /// Age at which entries are flushed while the disk is short of space.
 const SHORT_FLUSH_MS: u64 = 1_000;
+/// The most staging buffers that a directory with little load keeps. In a cluster the metadata log never rests, and would fill even
+/// a large budget.
+const QUIET_BUFFER_BYTES: usize = 24 << 20;
 
 /// Why a pass stopped early.
 #[derive(Debug)]
@@ -449,10 +452,18 @@ impl<E: Env> Flusher<E> {
     /// Records that all entries below `from` are in segments. Frees staging buffers until they take at most half their budget.
     fn end_pass(&mut self, from: u64) {
         self.volume.wal.set_flushed(from);
-        self.last_pass = self.volume.env.now();
+        let now = self.volume.env.now();
+        let pause = now.since(std::mem::replace(&mut self.last_pass, now));
         self.is_memory_freed = false;
         self.sort_cached();
-        self.evict(from, self.volume.options.buffer_budget_bytes / 2);
+        let kept_bytes = self.volume.options.buffer_budget_bytes / 2;
+        let is_quiet = pause >= Duration::from_millis(self.volume.options.flush_age_ms);
+        if is_quiet && kept_bytes > QUIET_BUFFER_BYTES {
+            self.evict(from, QUIET_BUFFER_BYTES);
+            self.volume.wal.shed();
+        } else {
+            self.evict(from, kept_bytes);
+        }
     }
 
     /// Sorts the partitions by number and removes duplicates.

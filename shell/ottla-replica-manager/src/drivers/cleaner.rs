@@ -40,6 +40,8 @@ const PASSES: u64 = 3;
 /// Shared by the tasks of the cleaner.
 struct Cleaner<E: Env> {
     handles: ReplicaHandles<E>,
+    /// The cleaner's part of `ottla.memory.budget`.
+    memory_bytes: usize,
     queue: Mutex<CleaningQueue>,
     /// The time until which the cleaner would have to pause, so that the bytes cleaned so far stay within the allowed rate.
     paid_until: Mutex<MonoTime>,
@@ -55,13 +57,14 @@ impl Drop for Lanes {
     }
 }
 
-/// Starts the cleaner. `None` if the configuration turns it off.
-pub fn start_cleaner<E: Env>(handles: &ReplicaHandles<E>) -> Option<Task> {
+/// Starts the cleaner, whose maps of keys take at most `memory_bytes`. `None` if the configuration turns it off.
+pub fn start_cleaner<E: Env>(handles: &ReplicaHandles<E>, memory_bytes: usize) -> Option<Task> {
     if !handles.config.get().log.cleaner_enable {
         return None;
     }
     let cleaner = Arc::new(Cleaner {
         handles: handles.clone(),
+        memory_bytes,
         queue: Mutex::default(),
         paid_until: Mutex::new(handles.env.now()),
     });
@@ -250,7 +253,7 @@ impl<E: Env> Cleaner<E> {
         let log = &config.log;
         let memory = usize::try_from(log.cleaner_dedupe_buffer_size).unwrap_or(0);
         CleaningLimits {
-            map_bytes: memory / self.lanes().max(1),
+            map_bytes: memory.min(self.memory_bytes) / self.lanes().max(1),
             map_load: log.cleaner_io_buffer_load_factor,
         }
     }
