@@ -15,8 +15,6 @@
 //! read, and `controller/topics.rs` the requests that create and delete them.
 
 // Lowest layer first: a module uses only those listed before it.
-mod shared_map;
-
 pub mod record;
 
 pub mod topic_name;
@@ -38,4 +36,3 @@ pub mod controller;
 pub mod recovered;
 
 pub use record::{MetadataRecord, MetadataRecordError};
-pub use shared_map::SharedMap;

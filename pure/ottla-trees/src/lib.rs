@@ -1,12 +1,15 @@
-//! Collects into B-trees by insertion and sorts slices, without compiling a sort for each place.
+//! Collects into B-trees by insertion and sorts slices, without compiling a sort for each place. [`SharedMap`] is a B-tree whose clones
+//! share memory.
 //!
 //! `collect` and `from_iter` first sort the items, and the compiler generates that sort again for each place that calls them: several
 //! kilobytes of code each time (ADR 31). But they take less time for each item. So they remain where a frequent request collects an item for each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+mod shared_map;
 mod sort;
 
+pub use shared_map::SharedMap;
 pub use sort::IndirectSort;
 
 pub trait CollectTree: IntoIterator + Sized {

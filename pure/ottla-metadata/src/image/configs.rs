@@ -5,9 +5,9 @@ use std::sync::Arc;
 use ottla_config::BrokerConfig;
 use ottla_protocol::messages::ConfigRecord;
 use ottla_protocol::private_fields::StoredByController;
+use ottla_trees::SharedMap;
 
 use super::ReplayError;
-use crate::shared_map::SharedMap;
 
 pub use ottla_config::resolve::Overrides;
 

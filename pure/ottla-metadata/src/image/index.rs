@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::Uuid;
+use ottla_trees::SharedMap;
 
 use super::{BrokerIds, PartitionRegistration};
-use crate::shared_map::SharedMap;
 
 /// Id of a partition in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

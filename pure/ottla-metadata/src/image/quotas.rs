@@ -6,9 +6,7 @@ use std::ops::Bound;
 
 use ottla_protocol::Str;
 use ottla_protocol::messages::ClientQuotaRecord;
-use ottla_trees::CollectTree;
-
-use crate::shared_map::SharedMap;
+use ottla_trees::{CollectTree, SharedMap};
 
 /// Parts of an entity by type, such as user and client id. `None` stands for the default entity of that
 /// type.

@@ -5,8 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use ottla_protocol::Str;
 use ottla_protocol::messages::{RemoveUserScramCredentialRecord, UserScramCredentialRecord};
-
-use crate::shared_map::SharedMap;
+use ottla_trees::SharedMap;
 
 /// The salted keys that a server needs to check a password.
 #[derive(Clone, PartialEq, Eq)]

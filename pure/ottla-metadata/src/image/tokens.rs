@@ -2,8 +2,7 @@
 
 use ottla_protocol::Str;
 use ottla_protocol::messages::DelegationTokenRecord;
-
-use crate::shared_map::SharedMap;
+use ottla_trees::SharedMap;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DelegationToken {

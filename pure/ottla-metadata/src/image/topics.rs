@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use ottla_protocol::messages::{PartitionChangeRecord, PartitionRecord, TopicRecord};
 use ottla_protocol::{Str, Uuid};
+use ottla_trees::SharedMap;
 
 use super::index::PartitionsByBroker;
 use super::{BrokerIds, NO_LEADER, PartitionId, PartitionRegistration, ReplayError};
-use crate::shared_map::SharedMap;
 use crate::topic_name;
 
 #[derive(Debug, Clone, PartialEq)]

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use ottla_metadata::SharedMap;
 use ottla_protocol::{Str, Uuid};
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, SharedMap};
 
 use super::member::ConsumerMember;
 use super::records::{ConsumerChange, ResolvedPattern};

@@ -3,9 +3,9 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ottla_metadata::SharedMap;
 use ottla_protocol::Str;
 use ottla_protocol::messages::StreamsGroupMetadataValue;
+use ottla_trees::SharedMap;
 
 use super::member::{StreamsMember, TaskProgress};
 use super::records::{self, StreamsRecord};

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_metadata::SharedMap;
 use ottla_metadata::image::MetadataImage;
 use ottla_protocol::Str;
 use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
 use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
-use ottla_trees::CollectTree;
+use ottla_trees::{CollectTree, SharedMap};
 
 use super::layout::{self, TaskLayout};
 use super::task::{TASKS_MAX, TaskKey};
