@@ -157,7 +157,7 @@ pub(super) fn delete(
             result.error_code = ErrorCode::InvalidRequest.code();
             result.error_message = Some(message.into());
         } else {
-            for (id, acl) in image.acls.iter().filter(|(_, acl)| selector.matches(acl)) {
+            for (id, acl) in image.acls.select(selector) {
                 ids.insert(*id);
                 result.matching_acls.push(deleted(acl));
             }

@@ -1,12 +1,12 @@
-//! The ACLs of the cluster, by id and by the resources that they apply to.
+//! The ACLs of the cluster, by id, by the texts that filters name, and by the resources that they apply to.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use ottla_protocol::acl::{AclOperation, AclResourceType};
 use ottla_protocol::messages::AccessControlEntryRecord;
 use ottla_protocol::{Str, Uuid};
-
-use crate::shared_map::SharedMap;
+use ottla_trees::SharedMap;
 
 mod filter;
 mod host;
@@ -51,6 +51,8 @@ impl Acl {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Acls {
     by_id: SharedMap<Uuid, Acl>,
+    /// The id of each ACL, under each of its [`filter::search_keys`].
+    by_search_key: SharedMap<(u64, Uuid), ()>,
     index: Arc<AclIndex>,
 }
 
@@ -68,7 +70,27 @@ impl Acls {
     }
 
     pub(crate) fn contains(&self, acl: &Acl) -> bool {
-        self.index.similar(acl).any(|id| self.by_id.get(&id) == Some(acl))
+        let [key, ..] = filter::search_keys(acl);
+        self.with_key(key).any(|(_, known)| known == acl)
+    }
+
+    /// The ACLs that a filter selects, in the order of their ids. Scans every ACL only if the filter has neither a principal nor an
+    /// exact name.
+    pub fn select(&self, selector: AclSelector<'_>) -> impl Iterator<Item = (&Uuid, &Acl)> {
+        self.candidates(selector.search_key()).filter(move |(_, acl)| selector.matches(acl))
+    }
+
+    fn candidates(&self, key: Option<u64>) -> Box<dyn Iterator<Item = (&Uuid, &Acl)> + '_> {
+        match key {
+            Some(key) => Box::new(self.with_key(key)),
+            None => Box::new(self.iter()),
+        }
+    }
+
+    fn with_key(&self, key: u64) -> impl Iterator<Item = (&Uuid, &Acl)> {
+        let later = self.by_search_key.iter_from(Bound::Included(&(key, Uuid::ZERO)));
+        let ids = later.map_while(move |((own, id), ())| (*own == key).then_some(id));
+        ids.filter_map(|id| Some((id, self.by_id.get(id)?)))
     }
 
     /// The ACLs that allow or deny an operation to a client. Scans every ACL.
@@ -101,12 +123,82 @@ impl Acls {
             permission_type: record.permission_type,
         };
         Arc::make_mut(&mut self.index).add(record.id, &acl);
+        for key in filter::search_keys(&acl) {
+            self.by_search_key.insert((key, record.id), ());
+        }
         self.by_id.insert(record.id, acl);
     }
 
     pub(super) fn remove(&mut self, id: Uuid) {
         if let Some(acl) = self.by_id.remove(&id) {
             Arc::make_mut(&mut self.index).remove(id, &acl);
+            for key in filter::search_keys(&acl) {
+                self.by_search_key.remove(&(key, id));
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::acl::{ANY, AclPatternType, AclPermission, MATCH};
+
+    use super::*;
+
+    /// 30 topics, each with an ACL for each of 30 users at each of 3 hosts.
+    fn grid() -> Acls {
+        let mut acls = Acls::default();
+        for number in 0..2700_u128 {
+            let acl = Acl {
+                resource_type: AclResourceType::Topic.code(),
+                resource_name: format!("t{}", number % 30).into(),
+                pattern_type: AclPatternType::Prefixed.code(),
+                principal: format!("User:{}", number / 30 % 30).into(),
+                host: format!("10.0.0.{}", number / 900).into(),
+                operation: AclOperation::Read.code(),
+                permission_type: AclPermission::Allow.code(),
+            };
+            acls.add(&acl.to_record(Uuid(number.to_le_bytes())));
+        }
+        acls
+    }
+
+    /// Goal: a filter selects the same ACLs as a scan, but visits only those with its name or its principal.
+    #[test]
+    fn a_filter_visits_only_the_acls_that_it_names() {
+        let acls = grid();
+        let texts = ["t12", "User:7", "10.0.0.1"].map(Str::from);
+        let [name, principal, host] = texts.each_ref().map(Some);
+        let cases = [
+            (ANY, name, principal, host, 1),
+            (ANY, name, principal, None, 3),
+            (ANY, name, None, host, 90),
+            (ANY, None, principal, None, 90),
+            (MATCH, name, principal, host, 90),
+            (MATCH, name, None, None, 2700),
+            (ANY, None, None, host, 2700),
+        ];
+        for (pattern_type, resource_name, principal, host, visited) in cases {
+            let selector = AclSelector {
+                resource_type: ANY,
+                resource_name,
+                pattern_type,
+                principal,
+                host,
+                operation: ANY,
+                permission_type: ANY,
+            };
+            assert!(acls.select(selector).eq(acls.iter().filter(|(_, acl)| selector.matches(acl))));
+            assert_eq!(acls.candidates(selector.search_key()).count(), visited, "{selector:?}");
+        }
+    }
+
+    #[test]
+    fn removed_acls_leave_nothing_behind() {
+        let full = grid();
+        let mut acls = full.clone();
+        full.iter().for_each(|(id, _)| acls.remove(*id));
+        assert_eq!(acls, Acls::default());
+        assert_eq!(full, grid());
     }
 }

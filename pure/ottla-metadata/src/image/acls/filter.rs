@@ -6,6 +6,7 @@ use ottla_protocol::acl::{
 };
 
 use super::Acl;
+use super::name_map::{hash_of, mix};
 
 /// Selects ACLs. `None` and [`ANY`] match everything. Principals, hosts and operations are compared as they are
 /// written: `User:ann` does not select an ACL for `User:*`.
@@ -49,6 +50,17 @@ impl AclSelector<'_> {
             && self.host.is_none_or(|host| *host == acl.host)
     }
 
+    /// One of the [`search_keys`] of every ACL that matches. `None` if the filter has neither a principal nor an exact name.
+    pub(super) fn search_key(&self) -> Option<u64> {
+        let name = if self.pattern_type == MATCH { None } else { self.resource_name };
+        match (name, self.principal, self.host) {
+            (Some(name), Some(principal), Some(host)) => Some(key_of(&[name, principal, host])),
+            (Some(name), Some(principal), None) => Some(key_of(&[name, principal])),
+            (Some(only), None, _) | (None, Some(only), _) => Some(key_of(&[only])),
+            (None, None, _) => None,
+        }
+    }
+
     fn matches_name(&self, name: &Str, acl: &Acl) -> bool {
         match (self.pattern_type, AclPatternType::from_code(acl.pattern_type)) {
             (MATCH, Some(AclPatternType::Prefixed)) => {
@@ -58,4 +70,20 @@ impl AclSelector<'_> {
             _ => *name == acl.resource_name,
         }
     }
+}
+
+/// The hashes under which filters find an ACL, the most specific one first. Different texts may have the same hash, so whoever finds
+/// an ACL must still compare it.
+pub(super) fn search_keys(acl: &Acl) -> [u64; 4] {
+    let Acl { resource_name: name, principal, host, .. } = acl;
+    [
+        key_of(&[name, principal, host]),
+        key_of(&[name, principal]),
+        key_of(&[name]),
+        key_of(&[principal]),
+    ]
+}
+
+fn key_of(texts: &[&Str]) -> u64 {
+    texts.iter().map(|text| hash_of(text.as_bytes())).fold(0, mix)
 }

@@ -4,8 +4,7 @@ use std::net::IpAddr;
 
 use ottla_protocol::acl::WILDCARD;
 
-/// The client addresses that an ACL applies to. The ACL index relies on the order of the variants: patterns for many addresses come
-/// first.
+/// The client addresses that an ACL applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HostPattern {
     All,

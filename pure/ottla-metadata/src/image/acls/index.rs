@@ -1,14 +1,16 @@
 //! Finds the ACLs of a resource and a client: by name, then by principal, then by host. A search allocates no memory.
-//! The first change after a clone copies one pointer for each name.
+//! Clones share memory, so the cost of a change does not depend on the number of ACLs.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use ottla_protocol::Uuid;
 use ottla_protocol::acl::{
     ALL_USERS, AclOperation, AclPatternType, AclPermission, AclResourceType, WILDCARD,
 };
+use ottla_trees::SharedMap;
 
 use super::name_map::NameMap;
 use super::{Acl, HostPattern, user_groups};
@@ -63,11 +65,11 @@ impl AclIndex {
         operation: AclOperation,
     ) -> bool {
         let has = |bits: Option<i32>| bits.is_some_and(|bits| bits & operation.bit() != 0);
-        let allows = |(_, rules): &(_, &Arc<RulesByPrincipal>)| has(granted([*rules], subject));
-        let mut prefixes = self.prefixed[resource_type as usize].iter().filter(allows);
-        let mut names = self.literal[resource_type as usize].iter().filter(allows);
-        prefixes.any(|(prefix, _)| has(self.operations_under(subject, resource_type, prefix)))
-            || names.any(|(name, _)| has(self.operations(subject, resource_type, name)))
+        let allows = |rules: &Arc<RulesByPrincipal>| has(granted([rules], subject));
+        self.prefixed[resource_type as usize].any(|prefix, rules| {
+            allows(rules) && has(self.operations_under(subject, resource_type, prefix))
+        }) || self.literal[resource_type as usize]
+            .any(|name, rules| allows(rules) && has(self.operations(subject, resource_type, name)))
     }
 
     /// The rules of all prefixes of `name`.
@@ -81,28 +83,17 @@ impl AclIndex {
         lengths.map_while(|length| name.get(..*length)).filter_map(|prefix| prefixed.get(prefix))
     }
 
-    /// Ids of the ACLs with the same pattern, principal and host.
-    pub(super) fn similar(&self, acl: &Acl) -> impl Iterator<Item = Uuid> {
-        let rules = place_of(acl).and_then(|(is_prefix, at, name)| {
-            let names = if is_prefix { &self.prefixed[at] } else { &self.literal[at] };
-            names.get(name)?.get(acl.principal.as_bytes())
-        });
-        let host = HostPattern::parse(&acl.host);
-        rules.into_iter().flat_map(move |rules| of_host(rules, host)).map(|rule| rule.id)
-    }
-
     pub(super) fn add(&mut self, id: Uuid, acl: &Acl) {
-        let rule = AclRule::of(id, acl);
-        self.change(acl, |rules| rules.insert(rules.partition_point(|other| *other < rule), rule));
+        self.change(acl, |rules| rules.add(id, HostPattern::parse(&acl.host), AclRule::of(acl)));
     }
 
     pub(super) fn remove(&mut self, id: Uuid, acl: &Acl) {
-        self.change(acl, |rules| rules.retain(|rule| rule.id != id));
+        self.change(acl, |rules| rules.remove(id, HostPattern::parse(&acl.host)));
     }
 
     /// Changes the rules that are stored for the ACL's resource pattern and principal. An entry that becomes empty is removed,
     /// because it would count as a resource with ACLs.
-    fn change(&mut self, acl: &Acl, change: impl FnOnce(&mut Vec<AclRule>)) {
+    fn change(&mut self, acl: &Acl, change: impl FnOnce(&mut RulesByHost)) {
         let Some((is_prefix, at, name)) = place_of(acl) else { return };
         let names = if is_prefix { &mut self.prefixed[at] } else { &mut self.literal[at] };
         let count_before = names.len();
@@ -110,10 +101,10 @@ impl AclIndex {
         let mut rules = principals.remove(acl.principal.as_bytes()).unwrap_or_default();
         change(&mut rules);
         if !rules.is_empty() {
-            principals.insert(acl.principal.as_bytes().into(), rules);
+            principals.insert_new(acl.principal.as_bytes(), rules);
         }
         if !principals.is_empty() {
-            names.insert(name.into(), Arc::new(principals));
+            names.insert_new(name, Arc::new(principals));
         }
         if is_prefix {
             let lengths = &mut self.prefix_lengths[at];
@@ -127,20 +118,60 @@ impl AclIndex {
 const TYPES: usize = AclResourceType::VALUES[AclResourceType::VALUES.len() - 1] as usize + 1;
 
 type RulesByName = NameMap<Arc<RulesByPrincipal>>;
-/// The rules of a principal are sorted.
-type RulesByPrincipal = NameMap<Vec<AclRule>>;
+type RulesByPrincipal = NameMap<RulesByHost>;
 
-/// The host of one ACL, and the operations that it allows or denies, as bits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// The rules of one principal for one resource pattern.
+#[derive(Debug, Clone, Default, PartialEq)]
+struct RulesByHost {
+    /// The rules for all hosts and for networks, sorted by id. A search tries each of them.
+    wide: Vec<(Uuid, HostPattern, AclRule)>,
+    /// The other rules. There may be one for each machine of a fleet.
+    narrow: SharedMap<(HostPattern, Uuid), AclRule>,
+}
+
+impl RulesByHost {
+    fn is_empty(&self) -> bool {
+        self.wide.is_empty() && self.narrow.is_empty()
+    }
+
+    fn add(&mut self, id: Uuid, host: HostPattern, rule: AclRule) {
+        if matches!(host, HostPattern::All | HostPattern::Network(..)) {
+            let at = self.wide.partition_point(|(other, ..)| *other < id);
+            self.wide.insert(at, (id, host, rule));
+        } else {
+            self.narrow.insert((host, id), rule);
+        }
+    }
+
+    fn remove(&mut self, id: Uuid, host: HostPattern) {
+        self.wide.retain(|(other, ..)| *other != id);
+        self.narrow.remove(&(host, id));
+    }
+
+    /// The union of the rules that apply to a client at this address.
+    #[inline]
+    fn at(&self, address: IpAddr) -> AclRule {
+        let wide = self.wide.iter().filter(|(_, host, _)| host.matches(address));
+        let union = wide.fold(AclRule::default(), |union, (.., rule)| union.with(*rule));
+        if self.narrow.is_empty() {
+            return union;
+        }
+        let host = HostPattern::Address(address);
+        let later = self.narrow.iter_from(Bound::Included(&(host, Uuid::ZERO)));
+        let own = later.take_while(|((other, _), _)| *other == host);
+        own.fold(union, |union, (_, rule)| union.with(*rule))
+    }
+}
+
+/// The operations that ACLs allow or deny, as bits.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct AclRule {
-    host: HostPattern,
-    id: Uuid,
     allowed: i32,
     denied: i32,
 }
 
 impl AclRule {
-    fn of(id: Uuid, acl: &Acl) -> AclRule {
+    fn of(acl: &Acl) -> AclRule {
         use AclOperation::*;
         let (named, implied) = match AclOperation::from_code(acl.operation) {
             Some(All) => (!0, 0),
@@ -152,7 +183,11 @@ impl AclRule {
         // A denied operation does not imply other operations, as an allowed one does.
         let allows = acl.permission_type == AclPermission::Allow.code();
         let (allowed, denied) = if allows { (named | implied, 0) } else { (0, named) };
-        AclRule { host: HostPattern::parse(&acl.host), id, allowed, denied }
+        AclRule { allowed, denied }
+    }
+
+    fn with(self, other: AclRule) -> AclRule {
+        AclRule { allowed: self.allowed | other.allowed, denied: self.denied | other.denied }
     }
 }
 
@@ -172,8 +207,9 @@ pub(super) fn decides(
         || acl.permission_type == AclPermission::Allow.code()
             && user_groups::includes(subject.groups, acl.principal.as_bytes());
     is_for_resource && is_for_client && {
-        let rule = AclRule::of(Uuid::ZERO, acl);
-        rule.host.matches(subject.host) && (rule.allowed | rule.denied) & operation.bit() != 0
+        let rule = AclRule::of(acl);
+        HostPattern::parse(&acl.host).matches(subject.host)
+            && (rule.allowed | rule.denied) & operation.bit() != 0
     }
 }
 
@@ -201,10 +237,9 @@ fn granted<'a>(
         is_found = true;
         for principal in [subject.principal, ALL_USERS.as_bytes()] {
             let Some(rules) = pattern.get(principal) else { continue };
-            for rule in matching(rules, subject.host) {
-                allowed |= rule.allowed;
-                denied |= rule.denied;
-            }
+            let rule = rules.at(subject.host);
+            allowed |= rule.allowed;
+            denied |= rule.denied;
         }
         if !subject.groups.is_empty() {
             allowed |= allowed_to_groups(pattern, subject);
@@ -215,30 +250,16 @@ fn granted<'a>(
 
 /// A user may have hundreds of groups, and a resource hundreds of principals. So this goes through the shorter list.
 fn allowed_to_groups(pattern: &RulesByPrincipal, subject: AclSubject<'_>) -> i32 {
-    let add = |bits, rules: &Vec<AclRule>| {
-        matching(rules, subject.host).fold(bits, |bits, rule| bits | rule.allowed)
-    };
     if subject.groups.len() <= pattern.len() {
-        return subject
-            .groups
-            .iter()
-            .filter_map(|group| pattern.get(group.as_bytes()))
-            .fold(0, add);
+        let found = subject.groups.iter().filter_map(|group| pattern.get(group.as_bytes()));
+        return found.fold(0, |bits, rules| bits | rules.at(subject.host).allowed);
     }
-    let of_groups =
-        pattern.iter().filter(|(principal, _)| user_groups::includes(subject.groups, principal));
-    of_groups.map(|(_, rules)| rules).fold(0, add)
-}
-
-#[inline]
-fn matching(rules: &[AclRule], host: IpAddr) -> impl Iterator<Item = &AclRule> {
-    let is_wide =
-        |rule: &&AclRule| matches!(rule.host, HostPattern::All | HostPattern::Network(..));
-    let wide = rules.iter().take_while(is_wide).filter(move |rule| rule.host.matches(host));
-    wide.chain(of_host(rules, HostPattern::Address(host)))
-}
-
-fn of_host(rules: &[AclRule], host: HostPattern) -> impl Iterator<Item = &AclRule> {
-    let first = rules.partition_point(|rule| rule.host < host);
-    rules[first..].iter().take_while(move |rule| rule.host == host)
+    let mut bits = 0;
+    pattern.any(|principal, rules| {
+        if user_groups::includes(subject.groups, principal) {
+            bits |= rules.at(subject.host).allowed;
+        }
+        bits == !0
+    });
+    bits
 }

@@ -34,8 +34,7 @@ pub(crate) async fn handle<E: Env>(
         return failed(ErrorCode::InvalidRequest, message);
     }
     let image = node.metadata.image();
-    let all = image.acls.iter().map(|(_, acl)| acl);
-    let mut found: Vec<&Acl> = all.filter(|acl| selector.matches(acl)).collect();
+    let mut found: Vec<&Acl> = image.acls.select(selector).map(|(_, acl)| acl).collect();
     found.sort_unstable();
     let resources = found.chunk_by(|a, b| {
         a.resource_type == b.resource_type
