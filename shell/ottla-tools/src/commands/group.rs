@@ -212,9 +212,8 @@ async fn describe_consumers(
     let (kinds, groups): (Vec<_>, Vec<_>) = described.collect::<Result<_, _>>()?;
     let survey = admin.survey_described(&groups).await?;
     warn_of_gaps(&survey);
-    let surveyed = |one: &GroupDescription| {
-        survey.groups.iter().find(|found| found.listing.group == one.group)
-    };
+    let by_name = survey.groups.iter().map(|found| (&found.listing.group, found)).collect_map();
+    let surveyed = |one: &GroupDescription| by_name.get(&one.group).copied();
     let all = || kinds.iter().zip(&groups).zip(groups.iter().filter_map(surveyed));
     // Brokers before 3.9 describe a group that does not exist as dead.
     if let Some(((_, dead), _)) =

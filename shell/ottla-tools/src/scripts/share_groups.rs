@@ -212,15 +212,16 @@ fn state(admin: &OsAdmin, group: &ShareGroupDescription, is_verbose: bool) -> St
 async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> ScriptOutcome {
     // Check first that each group is a share group, because DeleteGroups would delete a group of any type.
     let listed = admin.list_share_groups().await?;
+    let states = listed.into_iter().map(|one| (one.group, one.state)).collect_map();
     let mut deleted = Vec::new();
     let mut failures = Vec::new();
     for group in groups {
         let name = format!("'{}'", escape_control(group));
-        let fault = match listed.iter().find(|one| one.group == *group) {
+        let fault = match states.get(group) {
             None => Some(format!(
                 "org.apache.kafka.common.errors.GroupIdNotFoundException: Group {name} is not a share group."
             )),
-            Some(one) if one.state != "Empty" => Some(format!(
+            Some(state) if *state != "Empty" => Some(format!(
                 "org.apache.kafka.common.errors.GroupNotEmptyException: Share group {name} is not EMPTY."
             )),
             Some(_) => admin.delete_group(group).await.err().map(|error| java::exception(&error)),

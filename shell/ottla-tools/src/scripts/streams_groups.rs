@@ -138,17 +138,17 @@ async fn list(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
 }
 
 async fn delete(call: &ScriptCall, admin: &OsAdmin, groups: &BTreeSet<Str>) -> ScriptOutcome {
-    let known = listed(admin).await?;
+    let states = listed(admin).await?.collect_map();
     let mut deleted = Vec::new();
     let mut failures = Vec::new();
     let mut topics = Vec::new();
     for group in groups {
         let name = format!("'{}'", escape_control(group));
-        let fault = match known.iter().find(|(known, _)| known == group) {
+        let fault = match states.get(group) {
             None => format!(
                 "java.lang.IllegalArgumentException: Group {name} does not exist or is not a streams group."
             ),
-            Some((_, state)) if state != "Empty" => format!(
+            Some(state) if state != "Empty" => format!(
                 "org.apache.kafka.common.errors.GroupNotEmptyException: Streams group {name} is not EMPTY."
             ),
             Some(_) => {
