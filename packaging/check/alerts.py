@@ -37,7 +37,7 @@ FAULTS = [
     ("OttlaQueueBehind", CLUSTER, "ottla_queue_oldest_record_age_seconds", "5", "900"),
     ("OttlaQueueStandsStill", NODE, "ottla_queue_stalled_partitions", "0", "1"),
     ("OttlaQueueGivesUpJobs", CLUSTER, "ottla_queue_given_up_total", "7", "0+1"),
-    ("OttlaTooManyProducers", NODE, f"{REPLICAS}produceridcount", "100", "500"),
+    ("OttlaTooManyProducers", NODE, f"{REPLICAS}produceridcount", "500", "2500"),
     ("OttlaLagUnknown", CLUSTER, "ottla_cluster_broker_answered", "1", "_"),
     ("OttlaMetricsWithheld", CLUSTER, "ottla_metrics_withheld_series", "0", "12"),
     ("OttlaCertificateExpires", NODE, "ottla_certificate_expiry_timestamp_seconds", "9000000", "90000"),

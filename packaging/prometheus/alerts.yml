@@ -171,10 +171,10 @@ groups:
         annotations:
           summary: "{{ $labels.group }} has given up jobs of {{ $labels.topic }}. Run ottla queue describe."
 
-      # Each producer id takes about 500 bytes.
+      # Each producer id takes about 100 bytes.
       - alert: OttlaTooManyProducers
         expr: >-
-          kafka_server_replicamanager_produceridcount * 500
+          kafka_server_replicamanager_produceridcount * 100
           > on (kafka_cluster, instance) max by (kafka_cluster, instance) (jvm_memory_max_bytes) / 10
         for: 5m
         labels: { severity: warning }

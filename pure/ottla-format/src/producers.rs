@@ -5,11 +5,13 @@
 //! rebuilds it from the remaining batches. Batches that retention has removed cannot be read again, so
 //! `rollback.rs` copies what the old state has about them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use ottla_plant::{Plant, planted};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::BatchHeader;
+use ottla_trees::SharedMap;
+use smallvec::SmallVec;
 
 use crate::lazy::Empty;
 use crate::origin::BatchOrigin;
@@ -39,6 +41,14 @@ pub struct BatchMemory {
 }
 
 impl BatchMemory {
+    fn of(batch: &BatchHeader) -> BatchMemory {
+        BatchMemory {
+            last_sequence: batch.last_sequence(),
+            last_offset: batch.last_offset(),
+            offset_delta: batch.last_offset_delta,
+            timestamp: batch.max_timestamp,
+        }
+    }
     /// The first sequence number. It may be above the last one, because sequence numbers wrap.
     pub fn first_sequence(&self) -> i32 {
         subtract_sequence(self.last_sequence, self.offset_delta)
@@ -59,8 +69,9 @@ pub struct ProducerState {
     pub last_timestamp: i64,
     /// First offset of the open transaction in this partition.
     pub transaction_start: Option<i64>,
-    /// The newest batches of this epoch, oldest first. At most [`BATCHES_REMEMBERED`].
-    pub batches: VecDeque<BatchMemory>,
+    /// The newest batches of this epoch, oldest first. At most [`BATCHES_REMEMBERED`]. A single batch needs no allocation, because
+    /// where producers are many, most of them have written only one.
+    pub batches: SmallVec<BatchMemory, 1>,
 }
 
 /// Result of the check of a batch.
@@ -91,10 +102,10 @@ pub struct CompletedTransaction {
     pub last_stable_offset: i64,
 }
 
-/// State of all producers of one partition.
+/// State of all producers of one partition. Clones share the memory of the producers that have not written since.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Producers {
-    states: BTreeMap<i64, ProducerState>,
+    states: SharedMap<i64, ProducerState>,
     /// First offset of each open transaction, and its producer id.
     ongoing: BTreeMap<i64, i64>,
     /// First and last offset of ended transactions whose marker is not committed yet.
@@ -112,7 +123,7 @@ impl Producers {
     /// No producers.
     pub const fn new() -> Producers {
         Producers {
-            states: BTreeMap::new(),
+            states: SharedMap::new(),
             ongoing: BTreeMap::new(),
             unreplicated: BTreeMap::new(),
         }
@@ -221,7 +232,11 @@ impl Producers {
         if !batch.has_producer_id() || (batch.is_control() && marker.is_none() && !is_emptied) {
             return None;
         }
-        let state = self.states.entry(batch.producer_id).or_insert_with(ProducerState::unknown);
+        // A known producer needs only one search this way.
+        let state = match self.states.get_mut(&batch.producer_id) {
+            Some(state) => state,
+            None => self.states.get_or_insert_with(batch.producer_id, ProducerState::unknown),
+        };
         state.update_epoch(batch.producer_epoch);
         state.last_timestamp = batch.max_timestamp;
         match marker {
@@ -234,7 +249,7 @@ impl Producers {
             // its epoch.
             None if batch.is_control() => None,
             None => {
-                state.remember(batch);
+                state.remember(BatchMemory::of(batch));
                 if batch.is_transactional() && state.transaction_start.is_none() {
                     state.transaction_start = Some(batch.base_offset);
                     self.ongoing.insert(batch.base_offset, batch.producer_id);
@@ -266,11 +281,16 @@ impl Producers {
     /// Removes producers that have not written for `expiration_ms` and have no open transaction. Returns how many.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
         let before = self.states.len();
-        self.states.retain(|_, state| {
-            state.transaction_start.is_some()
-                || now_ms.saturating_sub(state.last_timestamp) < expiration_ms
-        });
+        self.states.retain(|_, state| !state.has_expired(now_ms, expiration_ms));
         before - self.states.len()
+    }
+
+    /// Like [`Producers::expire`], for an earlier copy of the state `live`. A producer that `live` still has stays, because a
+    /// truncation may remove its later batches.
+    pub fn expire_in_copy(&mut self, live: &Producers, now_ms: i64, expiration_ms: i64) {
+        self.states.retain(|id, state| {
+            !state.has_expired(now_ms, expiration_ms) || live.states.contains_key(id)
+        });
     }
 
     /// Ends a transaction. The last stable offset then depends on the other open transactions.
@@ -301,13 +321,18 @@ impl ProducerState {
             coordinator_epoch: -1,
             last_timestamp: -1,
             transaction_start: None,
-            batches: VecDeque::new(),
+            batches: SmallVec::new(),
         }
     }
 
     /// The last sequence number, or -1.
     pub fn last_sequence(&self) -> i32 {
-        self.batches.back().map_or(-1, |batch| batch.last_sequence)
+        self.batches.last().map_or(-1, |batch| batch.last_sequence)
+    }
+
+    fn has_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
+        self.transaction_start.is_none()
+            && now_ms.saturating_sub(self.last_timestamp) >= expiration_ms
     }
 
     fn find_duplicate(&self, batch: &BatchHeader) -> Option<BatchMemory> {
@@ -365,16 +390,15 @@ impl ProducerState {
         }
     }
 
-    fn remember(&mut self, batch: &BatchHeader) {
+    /// Adds the newest batch. The list has memory only for the batches that it holds.
+    fn remember(&mut self, batch: BatchMemory) {
         if self.batches.len() == BATCHES_REMEMBERED {
-            self.batches.pop_front();
+            self.batches.copy_within(1.., 0);
+            self.batches[BATCHES_REMEMBERED - 1] = batch;
+        } else {
+            self.batches.reserve_exact(1);
+            self.batches.push(batch);
         }
-        self.batches.push_back(BatchMemory {
-            last_sequence: batch.last_sequence(),
-            last_offset: batch.last_offset(),
-            offset_delta: batch.last_offset_delta,
-            timestamp: batch.max_timestamp,
-        });
     }
 }
 

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 use crate::meters::shortened;
 
-/// The memory of one producer's state in one partition, with its share of the snapshots.
-const STATE_BYTES: u64 = 500;
+/// The memory of the state of a producer that has written one or two batches to a partition.
+const STATE_BYTES: u64 = 100;
 /// A topic's count goes on while each period brings at least `PERIOD_MIN` new producers. Otherwise it begins again.
 const PERIOD: Duration = Duration::from_secs(120);
 const PERIOD_MIN: u64 = 20;
@@ -224,7 +224,7 @@ mod tests {
         }
         let place =
             || "client function of user ann on 10.0.0.1 (1200 new producers in t)".to_owned();
-        for (states, is_memory_short) in [(1200, false), (9000, true)] {
+        for (states, is_memory_short) in [(1200, false), (45_000, true)] {
             assert_eq!(
                 churn(&table, 600_000, states, true),
                 [ProducerChurn { place: place(), is_memory_short }]
@@ -241,7 +241,7 @@ mod tests {
             add(&table, id * 10_000, "cron", id * 2, "cli");
             add(&table, 20_000_000, "wide", 1, "service");
         }
-        assert_eq!(churn(&table, 20_000_000, 9000, true), []);
+        assert_eq!(churn(&table, 20_000_000, 45_000, true), []);
         (0..1100).for_each(|id| add(&table, 20_000_000, &id.to_string(), 10_000 + id, "c"));
         assert_eq!(table.0.lock().topics.len(), TOPICS_MAX);
     }

@@ -52,7 +52,7 @@ use crate::error::DiskError;
 use crate::fault::ReadError;
 use crate::lazy::Lazy;
 use crate::options::{DirIndex, Offsets, ReadOptions, Slices, TopicIdPartition};
-use crate::producers::{ProducerState, VerificationGuard, has_open_transaction};
+use crate::producers::{ProducerState, Producers, VerificationGuard, has_open_transaction};
 use crate::read::index::AbortedTransaction;
 use crate::volume::Volume;
 use crate::write::checkpoint::PartitionRecord;
@@ -281,8 +281,12 @@ impl<E: Env> PartitionLog<E> {
 
     /// The state of all producers, by producer id.
     pub fn producers(&self) -> Vec<(i64, ProducerState)> {
-        let state = self.state.lock();
-        state.derived.producers.iter().map(|(id, producer)| (id, producer.clone())).collect()
+        self.copy_producers().iter().map(|(id, producer)| (id, producer.clone())).collect()
+    }
+
+    /// The copy shares its memory with the log's state. Appends need not wait while the caller goes through it.
+    fn copy_producers(&self) -> Producers {
+        (*self.state.lock().derived.producers).clone()
     }
 
     /// Returns the guard (Kafka's `VerificationGuard`) for verifying with the coordinator that a producer's transaction is open.
@@ -345,10 +349,8 @@ impl<E: Env> PartitionLog<E> {
     pub(crate) fn expire_producers(&self, now_ms: i64) {
         let mut state = self.state.lock();
         let expiration_ms = state.config.producer_id_expiration_ms;
-        if state.is_configured
-            && let Some(producers) = state.derived.producers.existing()
-        {
-            producers.expire(now_ms, expiration_ms);
+        if state.is_configured {
+            state.derived.expire_producers(now_ms, expiration_ms);
         }
     }
 

@@ -3,7 +3,7 @@
 //! The log may lack batches: retention, DeleteRecords and the cleaner remove some, and others may be damaged. The state from before
 //! the truncation includes all of them, so it takes precedence for everything below the new end offset.
 
-use super::{BATCHES_REMEMBERED, ProducerState, Producers};
+use super::{ProducerState, Producers};
 
 /// The end of a truncated log, and what else is known about it.
 pub struct RollbackFacts<'a> {
@@ -32,7 +32,7 @@ impl Producers {
         }
         let open = before.ongoing.range(..end).map(|(first, id)| (*id, *first));
         for (id, first) in open.chain(facts.reopened.iter().copied()) {
-            let state = self.states.entry(id).or_insert_with(ProducerState::unknown);
+            let state = self.states.get_or_insert_with(id, ProducerState::unknown);
             if let Some(later) = state.transaction_start.replace(first) {
                 self.ongoing.remove(&later);
             }
@@ -57,15 +57,22 @@ impl Producers {
     /// Forgets the open transactions for whose producer id and first offset `has_ended` returns true.
     pub fn close_where(&mut self, has_ended: impl Fn(i64, i64) -> bool) {
         self.ongoing.retain(|first, id| !has_ended(*id, *first));
-        for (id, state) in &mut self.states {
-            state.transaction_start.take_if(|first| has_ended(*id, *first));
+        let ended = self.states.iter().filter(|(id, state)| {
+            state.transaction_start.is_some_and(|first| has_ended(**id, first))
+        });
+        for id in Vec::from_iter(ended.map(|(id, _)| *id)) {
+            if let Some(state) = self.states.get_mut(&id) {
+                state.transaction_start = None;
+            }
         }
     }
 
     /// Takes over those open transactions of `read` for whose producer id and first offset `is_wanted` returns true.
     pub fn reopen(&mut self, read: &Producers, is_wanted: impl Fn(i64, i64) -> bool) {
         for (&first, &id) in read.ongoing.iter().filter(|(first, id)| is_wanted(**id, **first)) {
-            let state = self.states.entry(id).or_insert_with(|| read.states[&id].clone());
+            let state = self.states.get_or_insert_with(id, || {
+                read.get(id).expect("an open transaction has a producer").clone()
+            });
             let known = state.transaction_start.unwrap_or(first);
             state.transaction_start = Some(known.min(first));
             self.ongoing.remove(&known);
@@ -76,16 +83,15 @@ impl Producers {
     /// Copies producers' batches from the state `read` if they are newer than those in this state, and `is_unseen` is true for
     /// their last offset. Retries of these batches are then recognized as duplicates.
     pub fn catch_up(&mut self, read: &Producers, is_unseen: impl Fn(i64) -> bool) {
-        for (id, found) in &read.states {
+        for (id, found) in read.states.iter() {
             for batch in found.batches.iter().filter(|batch| is_unseen(batch.last_offset)) {
-                let state = self.states.entry(*id).or_insert_with(ProducerState::unknown);
+                let state = self.states.get_or_insert_with(*id, ProducerState::unknown);
                 let is_later =
-                    state.batches.back().is_none_or(|last| last.last_offset < batch.last_offset);
+                    state.batches.last().is_none_or(|last| last.last_offset < batch.last_offset);
                 if is_later && state.epoch <= found.epoch {
                     state.update_epoch(found.epoch);
                     state.last_timestamp = state.last_timestamp.max(batch.timestamp);
-                    state.batches.push_back(*batch);
-                    state.batches.drain(..state.batches.len().saturating_sub(BATCHES_REMEMBERED));
+                    state.remember(*batch);
                 }
             }
         }
@@ -93,19 +99,24 @@ impl Producers {
 
     /// Copies the batches below `end` from `before`. Their retries must be recognized, also if the log has lost them.
     pub(super) fn keep_older(&mut self, before: &Producers, end: i64) {
-        for (id, known) in &before.states {
+        for (id, known) in before.states.iter() {
+            // Most producers are the same in both states, and go on sharing their memory with the earlier copies.
+            if self.states.get(id) == Some(known)
+                && known.batches.iter().all(|batch| batch.last_offset < end)
+            {
+                continue;
+            }
             let kept = || known.batches.iter().filter(|batch| batch.last_offset < end);
             let (Some(first), Some(last)) = (kept().next(), kept().next_back()) else { continue };
-            let has_all = known.batches.back() == Some(last);
+            let has_all = known.batches.last() == Some(last);
             let last_timestamp = if has_all { known.last_timestamp } else { last.timestamp };
-            let state = self
-                .states
-                .entry(*id)
-                .or_insert_with(|| ProducerState { last_timestamp, ..ProducerState::unknown() });
+            let state = self.states.get_or_insert_with(*id, || ProducerState {
+                last_timestamp,
+                ..ProducerState::unknown()
+            });
             state.update_epoch(known.epoch);
             state.batches.retain(|batch| batch.last_offset < first.first_offset());
-            state.batches.extend(kept());
-            state.batches.drain(..state.batches.len().saturating_sub(BATCHES_REMEMBERED));
+            kept().for_each(|batch| state.remember(*batch));
         }
     }
 

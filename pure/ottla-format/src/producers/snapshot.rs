@@ -3,13 +3,14 @@
 //! Kafka's file has only the last batch of each producer. The checkpoint has all remembered batches, so that a restart
 //! recognizes the same retries as before. The checkpoint also adds the checksum.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
 use ottla_protocol::messages::ProducerSnapshot;
 use ottla_protocol::messages::producer_snapshot::ProducerEntry;
 use ottla_protocol::records::crc32c;
 use ottla_protocol::{decode_exact, encode_to_bytes};
+use smallvec::SmallVec;
 
 use super::{BATCHES_REMEMBERED, BatchMemory, ProducerState, Producers};
 use crate::error::Corruption;
@@ -67,7 +68,7 @@ impl Producers {
     pub fn encode(&self, into: &mut Vec<u8>) {
         into.put_u8(EXACT_VERSION);
         into.put_u32(count(self.states.len()));
-        for (id, state) in &self.states {
+        for (id, state) in self.states.iter() {
             into.put_i64(*id);
             into.put_i16(state.epoch);
             into.put_i32(state.coordinator_epoch);
@@ -108,7 +109,7 @@ impl Producers {
                 coordinator_epoch: bytes.try_get_i32().map_err(torn)?,
                 last_timestamp: bytes.try_get_i64().map_err(torn)?,
                 transaction_start: offset(bytes.try_get_i64().map_err(torn)?),
-                batches: VecDeque::new(),
+                batches: SmallVec::new(),
             };
             let batches = bytes.try_get_u8().map_err(torn)?;
             if usize::from(batches) > BATCHES_REMEMBERED {
@@ -117,7 +118,7 @@ impl Producers {
                 return Err(Corruption::new(0, what));
             }
             for _ in 0..batches {
-                state.batches.push_back(BatchMemory {
+                state.remember(BatchMemory {
                     last_sequence: bytes.try_get_i32().map_err(torn)?,
                     last_offset: bytes.try_get_i64().map_err(torn)?,
                     offset_delta: bytes.try_get_i32().map_err(torn)?,
@@ -144,7 +145,7 @@ impl Producers {
 }
 
 fn entry(producer_id: i64, state: &ProducerState) -> ProducerEntry {
-    let last = state.batches.back();
+    let last = state.batches.last();
     ProducerEntry {
         producer_id,
         epoch: state.epoch,

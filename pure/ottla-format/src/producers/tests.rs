@@ -367,3 +367,54 @@ fn batches_deleted_since_a_checkpoint_are_recognized_after_a_truncation() {
         assert_eq!(rebuilt, after(&mut (0..5)), "epoch {epoch}");
     }
 }
+
+/// Producers with one batch each, whose timestamp is their id.
+fn single_batches(count: i64) -> Producers {
+    let mut producers = Producers::new();
+    for id in 0..count {
+        producers.apply(&BatchHeader { max_timestamp: id, ..at(id, batch(id, 0, 0, 1)) }, None);
+    }
+    producers
+}
+
+#[test]
+fn a_producer_has_memory_only_for_its_batches() {
+    assert!(size_of::<ProducerState>() <= 64);
+    let mut log = Log::default();
+    for (sequence, capacity) in (0..).zip([1, 2, 3, 4, 5, 5, 5]) {
+        log.send(batch(1, 0, sequence, 1), None);
+        let batches = &log.live.get(1).unwrap().batches;
+        assert_eq!((batches.capacity(), batches.spilled()), (capacity, capacity > 1));
+    }
+}
+
+/// Goal: a copy for a checkpoint shares the idle producers with the live state, also after an append, an expiration and a
+/// truncation.
+#[test]
+fn a_copy_shares_the_idle_producers() {
+    let mut live = single_batches(10_000);
+    let mut copy = live.clone();
+    live.apply(&at(10_000, batch(5000, 0, 1, 1)), None);
+    assert_eq!(live.expire(100, 0), 101);
+    copy.expire_in_copy(&live, 100, 0);
+    let mut rebuilt = copy.clone();
+    let facts = RollbackFacts { before: &live, end: 10_000, reopened: &[], is_whole: true };
+    rebuilt.complete_rollback(&facts);
+    assert_eq!(rebuilt, copy);
+    for state in [&live, &rebuilt] {
+        let own = state.iter().filter(|(id, one)| !std::ptr::eq(*one, copy.get(*id).unwrap()));
+        assert!(own.count() <= 128);
+    }
+}
+
+#[test]
+fn a_copy_keeps_open_transactions_and_producers_that_have_written_since() {
+    let mut live = single_batches(3);
+    live.apply(&at(3, transactional(batch(3, 0, 0, 1))), None);
+    let mut copy = live.clone();
+    live.apply(&BatchHeader { max_timestamp: 9000, ..at(4, batch(1, 0, 1, 1)) }, None);
+    live.apply(&at(5, marker(3, 0)), Some(COMMIT));
+    assert_eq!(live.expire(9000, 1000), 3);
+    copy.expire_in_copy(&live, 9000, 1000);
+    assert_eq!(Vec::from_iter(copy.iter().map(|(id, _)| id)), [1, 3]);
+}

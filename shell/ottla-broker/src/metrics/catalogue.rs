@@ -93,7 +93,7 @@ catalogue! {
     "Replication" {
         /// Replicas on this broker.
         PARTITION_COUNT: Gauge[] = "kafka_server_replicamanager_partitioncount";
-        /// Producer ids whose state the replicas on this broker keep, once for each partition. Each takes about 500 bytes.
+        /// Producer ids whose state the replicas on this broker keep, once for each partition. Each takes about 100 bytes.
         PRODUCER_IDS: Gauge[] = "kafka_server_replicamanager_produceridcount";
         /// Partitions that this broker leads.
         LEADER_COUNT: Gauge[] = "kafka_server_replicamanager_leadercount";

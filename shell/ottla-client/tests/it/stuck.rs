@@ -344,7 +344,7 @@ fn health_names_a_client_with_a_producer_for_each_record_until_it_stops() {
         let admin = Admin::new(world.client());
         write(world, 0, 200).await;
         assert_eq!(named(&admin, "new producers").await, [""; 0]);
-        for _ in 0..120 {
+        for _ in 0..520 {
             write(world, 0, 1).await;
         }
         let client = format!("client writer of user ANONYMOUS on {}", world.env.ip());

@@ -238,9 +238,9 @@ impl<E: Env> PartitionLog<E> {
 
     /// The newest batch of each producer that the log knows.
     pub(crate) fn last_batches(&self) -> BTreeMap<i64, LastBatch> {
-        let state = self.state.lock();
-        let last = state.derived.producers.iter().map(|(id, producer)| {
-            let last_offset = producer.batches.back().map(|batch| batch.last_offset);
+        let producers = self.copy_producers();
+        let last = producers.iter().map(|(id, producer)| {
+            let last_offset = producer.batches.last().map(|batch| batch.last_offset);
             (id, LastBatch { last_offset, epoch: producer.epoch })
         });
         last.collect_map()

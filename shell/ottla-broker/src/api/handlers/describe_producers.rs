@@ -64,7 +64,7 @@ fn producer((producer_id, state): &(i64, log::ProducerState)) -> ProducerState {
     ProducerState {
         producer_id: *producer_id,
         producer_epoch: state.epoch.into(),
-        last_sequence: state.batches.back().map_or(-1, |batch| batch.last_sequence),
+        last_sequence: state.batches.last().map_or(-1, |batch| batch.last_sequence),
         last_timestamp: state.last_timestamp,
         coordinator_epoch: state.coordinator_epoch,
         current_txn_start_offset: state.transaction_start.unwrap_or(NONE),

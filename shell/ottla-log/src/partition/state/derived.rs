@@ -15,6 +15,7 @@ pub(crate) struct DerivedState {
     pub(crate) producers: Lazy<Producers>,
     pub(crate) aborted: Lazy<TxnIndex>,
     /// Snapshots of the producer state at the last checkpoints, oldest first, so that a truncation need not read the whole log.
+    /// They share the memory of idle producers with `producers`.
     earlier: Lazy<Vec<KnownProducers>>,
 }
 
@@ -69,6 +70,21 @@ impl DerivedState {
     pub(super) fn forget_producers_below(&mut self, offset: i64) {
         if let Some(earlier) = self.earlier.existing() {
             earlier.retain(|known| known.at >= offset);
+        }
+    }
+
+    /// Removes the producers that have not written for `expiration_ms`. The snapshots lose them too, because a log without appends
+    /// never replaces its snapshots.
+    pub(crate) fn expire_producers(&mut self, now_ms: i64, expiration_ms: i64) {
+        let Some(live) = self.producers.existing() else { return };
+        if live.expire(now_ms, expiration_ms) == 0 {
+            return;
+        }
+        for known in self.earlier.existing().into_iter().flatten() {
+            known.producers.expire_in_copy(live, now_ms, expiration_ms);
+        }
+        if !live.has_trace() {
+            self.producers.clear();
         }
     }
 
@@ -127,5 +143,39 @@ impl DerivedState {
         self.producers.clear();
         self.aborted.clear();
         self.earlier.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expired_producers_leave_the_snapshots_of_a_log_without_appends() {
+        let mut state = DerivedState::new();
+        for id in 0..3 {
+            let header = BatchHeader {
+                base_offset: id,
+                batch_length: 100,
+                partition_leader_epoch: 0,
+                magic: 2,
+                crc: 0,
+                attributes: 0,
+                last_offset_delta: 0,
+                base_timestamp: id,
+                max_timestamp: id,
+                producer_id: id,
+                producer_epoch: 0,
+                base_sequence: 0,
+                records_count: 1,
+            };
+            state.apply(&header, None, id);
+            state.note_checkpoint(id + 1);
+        }
+        for (now_ms, left) in [(999, [2, 3]), (1000, [1, 2]), (1002, [0, 0])] {
+            state.expire_producers(now_ms, 1000);
+            assert_eq!(Vec::from_iter(state.earlier.iter().map(|one| one.producers.len())), left);
+        }
+        assert!(state.producers.existing().is_none());
     }
 }
