@@ -1,5 +1,7 @@
 //! Batches and whole produce requests, built before the measurement. Sending one then costs the client only a write.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use bytes::Bytes;
 use ottla_protocol::Str;
 use ottla_protocol::messages::ProduceRequest;
@@ -82,23 +84,7 @@ pub(crate) struct PlacedBatch {
 impl Prepared {
     /// Builds a request with one batch for each of `parts`.
     pub(crate) fn new(topic: &str, acks: i16, parts: &[(i32, Bytes)]) -> BenchResult<Prepared> {
-        let data = |(index, records): &(i32, Bytes)| PartitionProduceData {
-            index: *index,
-            records: Some(records.clone()),
-            ..PartitionProduceData::default()
-        };
-        let topic = TopicProduceData {
-            name: Str::copy_from(topic),
-            partition_data: parts.iter().map(data).collect(),
-            ..TopicProduceData::default()
-        };
-        let request = ProduceRequest {
-            acks,
-            timeout_ms: 30_000,
-            topic_data: vec![topic],
-            ..ProduceRequest::default()
-        };
-        let frame = wire::frame(0, PRODUCE_VERSION, &request)?;
+        let frame = wire::frame(0, PRODUCE_VERSION, &produce_request(topic, acks, parts))?;
         let mut batches = Vec::with_capacity(parts.len());
         let mut from = 0;
         for (partition, batch) in parts {
@@ -130,14 +116,49 @@ impl Prepared {
         for batch in &mut self.batches {
             let Some(sequence) = next.get_mut(batch.partition as usize) else { continue };
             let bytes = &mut self.frame[batch.at..batch.at + batch.length];
-            let fields = &mut bytes[PRODUCER_ID_AT..];
-            fields[..8].copy_from_slice(&id.to_be_bytes());
-            fields[8..10].copy_from_slice(&epoch.to_be_bytes());
-            fields[10..14].copy_from_slice(&sequence.to_be_bytes());
-            *sequence = sequence.wrapping_add(batch.records) & i32::MAX;
-            batch.crc = seal(bytes);
+            batch.crc = set_producer(bytes, id, epoch, *sequence);
+            *sequence = next_sequence(*sequence, batch.records);
         }
     }
+}
+
+/// Builds a request with one batch for each of `parts`.
+pub(crate) fn produce_request(topic: &str, acks: i16, parts: &[(i32, Bytes)]) -> ProduceRequest {
+    let data = |(index, records): &(i32, Bytes)| PartitionProduceData {
+        index: *index,
+        records: Some(records.clone()),
+        ..PartitionProduceData::default()
+    };
+    let topic = TopicProduceData {
+        name: Str::copy_from(topic),
+        partition_data: parts.iter().map(data).collect(),
+        ..TopicProduceData::default()
+    };
+    ProduceRequest {
+        acks,
+        timeout_ms: 30_000,
+        topic_data: vec![topic],
+        ..ProduceRequest::default()
+    }
+}
+
+/// Gives a batch its producer and its first sequence, and returns its new CRC.
+pub(crate) fn set_producer(batch: &mut [u8], id: i64, epoch: i16, sequence: i32) -> u32 {
+    let fields = &mut batch[PRODUCER_ID_AT..];
+    fields[..8].copy_from_slice(&id.to_be_bytes());
+    fields[8..10].copy_from_slice(&epoch.to_be_bytes());
+    fields[10..14].copy_from_slice(&sequence.to_be_bytes());
+    seal(batch)
+}
+
+/// The sequence after a batch of `records`. Sequences wrap at 2^31.
+pub(crate) fn next_sequence(sequence: i32, records: i32) -> i32 {
+    sequence.wrapping_add(records) & i32::MAX
+}
+
+/// The time since 1970, as records have it.
+pub(crate) fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64)
 }
 
 /// Updates a batch's CRC after a change, and returns it.
@@ -147,7 +168,8 @@ pub(crate) fn seal(batch: &mut [u8]) -> u32 {
     crc
 }
 
-fn find(frame: &[u8], batch: &[u8]) -> usize {
+/// The position of a batch in a frame.
+pub(crate) fn find(frame: &[u8], batch: &[u8]) -> usize {
     let head = &batch[..BATCH_HEADER_SIZE.min(batch.len())];
     frame.windows(head.len()).position(|window| window == head).unwrap_or(0)
 }

@@ -177,7 +177,7 @@ pub(crate) fn acks(text: &str) -> Result<i16, String> {
     }
 }
 
-fn codec(text: &str) -> Result<Compression, String> {
+pub(crate) fn codec(text: &str) -> Result<Compression, String> {
     let known = Compression::from_name(text);
     known.ok_or_else(|| format!("\"{text}\" is not none, gzip, snappy, lz4 or zstd"))
 }

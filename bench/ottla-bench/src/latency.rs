@@ -6,7 +6,7 @@ use std::io::Write;
 use std::num::NonZeroU64;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hdrhistogram::Histogram;
@@ -15,7 +15,7 @@ use ottla_protocol::messages::{FetchRequest, ProduceRequest};
 use ottla_protocol::records::{BatchBuilder, BatchOptions, RecordIter, batches};
 use serde_json::{Value, json};
 
-use crate::batches::{PRODUCE_VERSION, Prepared, value};
+use crate::batches::{PRODUCE_VERSION, Prepared, now_ms, value};
 use crate::fault::{BenchError, BenchResult};
 use crate::produce::join;
 use crate::topic::{self, FETCH_VERSION};
@@ -142,11 +142,11 @@ fn send(run: &LatencyRun, mut wire: BenchConnection) -> BenchResult<Histogram<u6
         let now_ns = run.now_ns();
         let mut due_times = Vec::new();
         let mut builder = BatchBuilder::new(BatchOptions::default());
-        let wall_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
+        let wall_ms = now_ms();
         while (next as f64 * step_ns) as u64 <= now_ns && due_times.len() < 10_000 {
             let due_ns = (next as f64 * step_ns) as u64;
             text[..8].copy_from_slice(&due_ns.to_be_bytes());
-            builder.push(wall_ms as i64, None, Some(&text), &[]);
+            builder.push(wall_ms, None, Some(&text), &[]);
             run.record(&mut lateness, due_ns, now_ns);
             due_times.push(due_ns);
             next += 1;

@@ -2,6 +2,7 @@
 //! directly.
 
 mod batches;
+mod capacity;
 mod fault;
 mod fetch;
 mod flags;
@@ -37,6 +38,8 @@ enum BenchCommand {
     Fetch(FetchFlags),
     /// Measure latency at a fixed rate, from the time a record was due.
     Latency(Latency),
+    /// Run a named load of one kind of request, from one thread, as fast as the broker answers.
+    Capacity(capacity::CapacityFlags),
 }
 
 #[derive(Debug, Args)]
@@ -99,6 +102,7 @@ fn main() -> ExitCode {
         BenchCommand::Produce(flags) => run_produce(&flags),
         BenchCommand::Fetch(flags) => run_fetch(&flags),
         BenchCommand::Latency(flags) => run_latency(&flags),
+        BenchCommand::Capacity(flags) => capacity::run(&flags),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

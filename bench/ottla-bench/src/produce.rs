@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_protocol::messages::ProduceRequest;
 
-use crate::batches::{PRODUCE_VERSION, Prepared};
+use crate::batches::{PRODUCE_VERSION, Prepared, now_ms};
 use crate::fault::{BenchError, BenchResult};
 use crate::flags::LoadFlags;
 use crate::topic;
@@ -217,7 +217,7 @@ fn prepare(load: &LoadFlags, connection: usize) -> BenchResult<Vec<Prepared>> {
     let shape = load.shape();
     let rounds = (partitions as usize).div_ceil(each as usize);
     let length = (load.in_flight + 1).next_multiple_of(rounds);
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
+    let now_ms = now_ms();
     let mut ring = Vec::with_capacity(length);
     // Connections begin at different partitions, so that they do not wait for each other.
     let mut partition = (connection as i32 * each) % partitions;
@@ -225,7 +225,7 @@ fn prepare(load: &LoadFlags, connection: usize) -> BenchResult<Vec<Prepared>> {
         let mut parts = Vec::with_capacity(each as usize);
         for _ in 0..each {
             let seed = (connection as u64) << 40 | (place as u64) << 20 | partition as u64;
-            parts.push((partition, shape.batch(seed, now_ms as i64)));
+            parts.push((partition, shape.batch(seed, now_ms)));
             partition = (partition + 1) % partitions;
         }
         parts.sort_by_key(|(partition, _)| *partition);

@@ -8,7 +8,8 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
-    CreateTopicsRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
+    CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, InitProducerIdRequest,
+    ListOffsetsRequest, MetadataRequest,
 };
 use ottla_protocol::{ErrorCode, Str};
 
@@ -26,23 +27,7 @@ pub(crate) fn create(
     partitions: i32,
     configs: &[(String, String)],
 ) -> BenchResult<()> {
-    let config = |(key, value): &(String, String)| CreatableTopicConfig {
-        name: Str::copy_from(key),
-        value: Some(Str::copy_from(value)),
-        ..CreatableTopicConfig::default()
-    };
-    let topic = CreatableTopic {
-        name: Str::copy_from(name),
-        num_partitions: partitions,
-        replication_factor: 1,
-        configs: configs.iter().map(config).collect(),
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: 60_000,
-        ..CreateTopicsRequest::default()
-    };
+    let request = create_request(name, partitions, configs);
     let answer = wire.call(6, &request)?;
     let made = answer
         .topics
@@ -60,12 +45,13 @@ pub(crate) fn create(
     offsets(wire, name, partitions, -1).map(|_| ())
 }
 
+pub(crate) fn delete(wire: &mut BenchConnection, name: &str) -> BenchResult<()> {
+    let answer = wire.call(5, &delete_request(name))?;
+    answer.responses.iter().try_for_each(|topic| check(topic.error_code, "DeleteTopics"))
+}
+
 fn wait_for_leaders(wire: &mut BenchConnection, name: &str, partitions: i32) -> BenchResult<()> {
-    let topic = MetadataRequestTopic {
-        name: Some(Str::copy_from(name)),
-        ..MetadataRequestTopic::default()
-    };
-    let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
+    let request = metadata_request(name);
     let begin = Instant::now();
     loop {
         let answer = wire.call(9, &request)?;
@@ -88,18 +74,7 @@ pub(crate) fn offsets(
     partitions: i32,
     timestamp: i64,
 ) -> BenchResult<Vec<i64>> {
-    let of = |partition_index| ListOffsetsPartition {
-        partition_index,
-        timestamp,
-        ..ListOffsetsPartition::default()
-    };
-    let topic = ListOffsetsTopic {
-        name: Str::copy_from(name),
-        partitions: (0..partitions).map(of).collect(),
-        ..ListOffsetsTopic::default()
-    };
-    let request =
-        ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..ListOffsetsRequest::default() };
+    let request = offsets_request(name, partitions, timestamp);
     let begin = Instant::now();
     loop {
         let answer = wire.call(5, &request)?;
@@ -126,13 +101,7 @@ pub(crate) fn offsets(
 
 /// Requests a producer id and its epoch.
 pub(crate) fn producer_id(wire: &mut BenchConnection) -> BenchResult<(i64, i16)> {
-    let request = InitProducerIdRequest {
-        transactional_id: None,
-        transaction_timeout_ms: 60_000,
-        producer_id: -1,
-        producer_epoch: -1,
-        ..InitProducerIdRequest::default()
-    };
+    let request = producer_id_request(None);
     let begin = Instant::now();
     loop {
         let answer = wire.call(4, &request)?;
@@ -144,6 +113,74 @@ pub(crate) fn producer_id(wire: &mut BenchConnection) -> BenchResult<(i64, i16)>
             }
             code => return Err(BenchError::new(format!("cannot get a producer id: {code}"))),
         }
+    }
+}
+
+pub(crate) fn create_request(
+    name: &str,
+    partitions: i32,
+    configs: &[(String, String)],
+) -> CreateTopicsRequest {
+    let config = |(key, value): &(String, String)| CreatableTopicConfig {
+        name: Str::copy_from(key),
+        value: Some(Str::copy_from(value)),
+        ..CreatableTopicConfig::default()
+    };
+    let topic = CreatableTopic {
+        name: Str::copy_from(name),
+        num_partitions: partitions,
+        replication_factor: 1,
+        configs: configs.iter().map(config).collect(),
+        ..CreatableTopic::default()
+    };
+    CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: 60_000,
+        ..CreateTopicsRequest::default()
+    }
+}
+
+pub(crate) fn metadata_request(name: &str) -> MetadataRequest {
+    let topic = MetadataRequestTopic {
+        name: Some(Str::copy_from(name)),
+        ..MetadataRequestTopic::default()
+    };
+    MetadataRequest {
+        topics: Some(vec![topic]),
+        allow_auto_topic_creation: false,
+        ..MetadataRequest::default()
+    }
+}
+
+pub(crate) fn offsets_request(name: &str, partitions: i32, timestamp: i64) -> ListOffsetsRequest {
+    let of = |partition_index| ListOffsetsPartition {
+        partition_index,
+        timestamp,
+        ..ListOffsetsPartition::default()
+    };
+    let topic = ListOffsetsTopic {
+        name: Str::copy_from(name),
+        partitions: (0..partitions).map(of).collect(),
+        ..ListOffsetsTopic::default()
+    };
+    ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..ListOffsetsRequest::default() }
+}
+
+pub(crate) fn producer_id_request(transactional_id: Option<Str>) -> InitProducerIdRequest {
+    InitProducerIdRequest {
+        transactional_id,
+        transaction_timeout_ms: 60_000,
+        producer_id: -1,
+        producer_epoch: -1,
+        ..InitProducerIdRequest::default()
+    }
+}
+
+pub(crate) fn delete_request(name: &str) -> DeleteTopicsRequest {
+    DeleteTopicsRequest {
+        topic_names: vec![Str::copy_from(name)],
+        timeout_ms: 60_000,
+        ..DeleteTopicsRequest::default()
     }
 }
 

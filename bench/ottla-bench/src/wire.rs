@@ -11,7 +11,7 @@ use crate::fault::{BenchError, BenchResult};
 
 pub(crate) const CLIENT_ID: &str = "ottla-bench";
 /// Time limit for a response. After it, the broker counts as gone.
-const ANSWER_MAX: Duration = Duration::from_secs(120);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(120);
 /// Largest accepted response.
 const FRAME_BYTES_MAX: usize = 256 << 20;
 
@@ -109,7 +109,7 @@ pub(crate) fn closed(error: io::Error) -> BenchError {
     }
 }
 
-fn first_address(address: &str) -> BenchResult<std::net::SocketAddr> {
+pub(crate) fn first_address(address: &str) -> BenchResult<std::net::SocketAddr> {
     let found = address.to_socket_addrs();
     let found =
         found.map_err(|error| BenchError::new(format!("cannot resolve {address}: {error}")))?;
