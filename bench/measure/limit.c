@@ -5,20 +5,13 @@
 //   limit check FILE BYTES      the same, after pread and CRC-32C of that megabyte
 //
 // Prints the seconds, and the CPU seconds without those of the client.
+#include "limit.h"
+
 #include <fcntl.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/sendfile.h>
-#include <sys/socket.h>
 #include <sys/wait.h>
-#include <time.h>
-#include <unistd.h>
 
 // The size of librdkafka's batches and fetches.
 #define PIECE 1000000
@@ -27,31 +20,9 @@
 // It frees the page cache behind it in steps of this size.
 #define DROPPED (4 << 20)
 
-#ifdef __aarch64__
-#include <arm_acle.h>
-#define HAS_CRC __attribute__((target("+crc")))
-#define CRC __crc32cd
-#else
-#define HAS_CRC __attribute__((target("sse4.2")))
-#define CRC __builtin_ia32_crc32di
-#endif
-
 static char buffer[PIECE];
 static int file;
 static atomic_bool is_written;
-static volatile uint64_t checksum;
-
-static void must(int is_done, const char *call) {
-    if (is_done) return;
-    perror(call);
-    exit(1);
-}
-
-static double seconds(clockid_t clock) {
-    struct timespec now;
-    clock_gettime(clock, &now);
-    return now.tv_sec + now.tv_nsec / 1e9;
-}
 
 static void exchange(int socket, size_t sent, size_t received) {
     if (sent) must(send(socket, buffer, sent, 0) == (ssize_t)sent, "send");
@@ -78,15 +49,11 @@ static void store(int socket, long pieces) {
     must(fdatasync(file) == 0, "fdatasync");
 }
 
-// Five sums at once keep the processor's unit for the CRC busy. Joining them would cost almost nothing.
-HAS_CRC static void check(off_t start) {
-    static uint64_t words[CHECKED / 8];
+static void check(off_t start) {
+    static _Alignas(64) char bytes[CHECKED];
     for (off_t at = start; at < start + PIECE; at += CHECKED) {
-        must(pread(file, words, CHECKED, at) == CHECKED, "pread");
-        uint64_t a = 0, b = 0, c = 0, d = 0, e = 0;
-        for (uint64_t *word = words; word < words + CHECKED / 8; word += 5)
-            a = CRC(a, word[0]), b = CRC(b, word[1]), c = CRC(c, word[2]), d = CRC(d, word[3]), e = CRC(e, word[4]);
-        checksum = a ^ b ^ c ^ d ^ e;
+        must(pread(file, bytes, CHECKED, at) == CHECKED, "pread");
+        checksum(bytes, CHECKED);
     }
     // The read-ahead then reuses the pages that were sent. The first touch of a new page costs more than its check.
     if (start % DROPPED < PIECE && start >= DROPPED) posix_fadvise(file, start - start % DROPPED - DROPPED, DROPPED, POSIX_FADV_DONTNEED);

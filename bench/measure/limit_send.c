@@ -1,26 +1,20 @@
 // Does only the calls that no durable broker can avoid for one small send, to show the limit of this machine.
 //
-//   limit_send FOLDER NODES SENDS PAUSE_US
+//   limit_send FOLDER NODES SENDS PAUSE_US [CLIENT_PROCESSOR]
 //
 // NODES is 1 or 3, and each node is a process with a file of its own in FOLDER. The leader receives a request, forwards it to its
 // followers, makes one synced write of a page, waits for the followers, and answers. A follower receives, writes and answers.
 //
 // The client computes for PAUSE_US before each send, as a real client does. The nodes' processor falls idle meanwhile, and waking it
-// is part of the cost of a send. The pause does not count as time of the send.
+// is part of the cost of a send. The pause does not count as time of the send. With CLIENT_PROCESSOR the client runs only there; use
+// taskset to choose the processors of the nodes.
 //
 // Prints the mean microseconds of a send, and the CPU microseconds of all nodes for it.
-#define _GNU_SOURCE
+#include "limit.h"
+
 #include <fcntl.h>
 #include <limits.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/socket.h>
 #include <sys/wait.h>
-#include <time.h>
-#include <unistd.h>
 
 // The sizes of a produce request with a record of 1 KiB, and of its response.
 #define REQUEST 1160
@@ -34,16 +28,8 @@
 
 static _Alignas(PAGE) char page[PAGE];
 
-static void must(int is_done, const char *call) {
-    if (is_done) return;
-    perror(call);
-    exit(1);
-}
-
 static double microseconds(clockid_t clock) {
-    struct timespec now;
-    must(!clock_gettime(clock, &now), "clock_gettime");
-    return now.tv_sec * 1e6 + now.tv_nsec / 1e3;
+    return seconds(clock) * 1e6;
 }
 
 static void transmit(int socket, ssize_t bytes) {
@@ -80,16 +66,8 @@ static void serve(int peer, int file, const int *followers, int count) {
 
 // Starts a node, and returns a connection to it over the loopback interface. The node takes over the connections to its followers.
 static int start_node(const char *folder, const int *followers, int count, clockid_t *cpu_clock) {
-    int listener = socket(AF_INET, SOCK_STREAM, 0), near = socket(AF_INET, SOCK_STREAM, 0), on = 1;
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    struct sockaddr *any = (struct sockaddr *)&address;
-    socklen_t size = sizeof address;
-    must(!setsockopt(listener, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on), "setsockopt");
-    must(!setsockopt(near, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on), "setsockopt");
-    must(!bind(listener, any, size) && !listen(listener, 1) && !getsockname(listener, any, &size), "listen");
-    must(!connect(near, any, size), "connect");
-    int far = accept(listener, NULL, NULL), file = open_log(folder);
-    must(far >= 0 && !close(listener), "accept");
+    int near, far, file = open_log(folder);
+    connect_pair(&near, &far);
     pid_t node = fork();
     must(node >= 0, "fork");
     if (node == 0) {
@@ -122,13 +100,16 @@ static double cpu_us(const clockid_t *clocks, int nodes) {
 }
 
 int main(int count, char **words) {
-    int nodes = count == 5 ? atoi(words[2]) : 0, followers[NODES_MAX - 1], status;
-    long sends = count == 5 ? atol(words[3]) : 0;
-    if ((nodes != 1 && nodes != NODES_MAX) || sends < 1) return fputs("usage: limit_send FOLDER 1|3 SENDS PAUSE_US\n", stderr), 2;
+    bool has_words = count == 5 || count == 6;
+    int nodes = has_words ? atoi(words[2]) : 0, followers[NODES_MAX - 1], status;
+    long sends = has_words ? atol(words[3]) : 0;
+    if ((nodes != 1 && nodes != NODES_MAX) || sends < 1)
+        return fputs("usage: limit_send FOLDER 1|3 SENDS PAUSE_US [CLIENT_PROCESSOR]\n", stderr), 2;
     double pause_us = atof(words[4]);
     clockid_t clocks[NODES_MAX];
     for (int at = 1; at < nodes; at++) followers[at - 1] = start_node(words[1], NULL, 0, &clocks[at]);
     int leader = start_node(words[1], followers, nodes - 1, &clocks[0]);
+    if (count == 6) move_to(atoi(words[5]));
     send_in_turn(leader, WARM_UP, pause_us);
     double before = cpu_us(clocks, nodes), took = send_in_turn(leader, sends, pause_us), used = cpu_us(clocks, nodes) - before;
     close(leader);

@@ -29,17 +29,17 @@ class Tools:
         self.classes = ":".join(map(str, [home, client, *self.jars.glob("slf4j-api-*.jar")]))
         self.python = home / f"confluent-kafka-{LIBRDKAFKA}"
         self.performance, self.limit = self.python / "rdkafka_performance", home / "limit"
-        self.limit_send = home / "limit_send"
+        self.limit_send, self.limit_bulk = home / "limit_send", home / "limit_bulk"
         self.slow_sync = home / "slow_sync.so"
         self.node_modules = home / f"kafkajs-{KAFKAJS}/node_modules"
         if not self.performance.exists():
             self.build_librdkafka()
         if not (self.node_modules / "kafkajs").exists():
             output("npm", "install", "--silent", "--prefix", self.node_modules.parent, f"kafkajs@{KAFKAJS}")
-        if is_stale(self.limit, HERE / "limit.c"):
-            output("cc", "-O2", "-pthread", "-o", self.limit, HERE / "limit.c")
-        if is_stale(self.limit_send, HERE / "limit_send.c"):
-            output("cc", "-O2", "-o", self.limit_send, HERE / "limit_send.c")
+        for program in self.limit, self.limit_send, self.limit_bulk:
+            source = HERE / f"{program.name}.c"
+            if is_stale(program, source) or is_stale(program, HERE / "limit.h"):
+                output("cc", "-std=c23", "-O2", "-pthread", "-o", program, source)
         if is_stale(self.slow_sync, HERE / "slow_sync.c"):
             output("cc", "-O2", "-shared", "-fPIC", "-o", self.slow_sync, HERE / "slow_sync.c")
         if is_stale(home / "Loads.class", HERE / "Loads.java"):
