@@ -1,6 +1,6 @@
 """Measures Ottla beside Apache Kafka in one run, and prints the tables and the goals.
 
-usage: python3 bench/measure [--quick] [--cells a,b] [--minutes M] [--out FILE.json] ...
+usage: python3 bench/measure [--quick] [--cells a,b] [--loads PATTERN] [--minutes M] [--out FILE.json] ...
        python3 bench/measure render FILE.json...    rewrites the figures in docs/benchmarks
 
 Needs Linux, Python 3.14, a JDK 25, Node.js, Cargo, a C compiler, and 20 GB of disk space. Uses only the loopback interface,
@@ -12,12 +12,14 @@ import argparse
 import json
 import os
 import pathlib
+import re
 import signal
 import sys
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness/python"))
 
+import capacity
 import goals
 import plan
 import render
@@ -36,11 +38,13 @@ def parse() -> argparse.Namespace:
     add, home = parser.add_argument, ROOT / "target/measure"
     add("what", nargs="?", choices=["render"])
     add("files", nargs="*", type=path, help="for render: the raw data of a run, or of its parts")
-    add("--cells", type=lambda text: text.split(","), default=[cell for cell in plan.CELLS if cell not in plan.LONG],
+    add("--cells", type=lambda text: text.split(","),
         help=f"only these of {', '.join(plan.CELLS)}; {', '.join(plan.LONG)} run only if they are named")
+    add("--loads", metavar="PATTERN", help=f"of {' and '.join(capacity.PROCESSORS)}, only the loads whose names match this regular "
+                                           "expression; without --cells, no other cell runs")
     add("--variants", help=f"only these of: {'; '.join(f'{letter} {name}' for letter, name in NAMES.items())}")
     add("--quick", dest="scale", action="store_const", const=0.05, default=1, help="one round with a twentieth of the load, as a test")
-    add("--minutes", type=float, default=75, help="end within this time; the less important cells are left out first")
+    add("--minutes", type=float, default=200, help="end within this time; the less important cells are left out first")
     add("--ottla", type=path, default=ROOT / "target/release/ottla", help="the binary")
     add("--earlier", type=path, help="the binary of an earlier release, which runs in turn with --ottla; its figures are never published")
     add("--generator", type=path, default=ROOT / "target/release/ottla-bench", help="the lean client")
@@ -52,6 +56,13 @@ def parse() -> argparse.Namespace:
     # For together.py, which starts a run for each of its samples.
     add("--alone", action="store_true", help=argparse.SUPPRESS)
     flags = parser.parse_args()
+    if flags.cells is None:
+        flags.cells = [cell for cell in plan.CELLS if cell not in plan.LONG] if flags.loads is None else list(capacity.PROCESSORS)
+    try:
+        if not any(re.search(flags.loads or "", load["name"]) for load in capacity.LOADS):
+            parser.error("--loads matches no load; `ottla-bench capacity` lists them")
+    except re.PatternError as error:
+        parser.error(f"--loads is not a regular expression: {error}")
     if unknown := set(flags.cells) - set(plan.CELLS):
         parser.error(f"unknown cells: {', '.join(sorted(unknown))}")
     if flags.variants is None:
@@ -85,7 +96,7 @@ def main() -> None:
         for number in signal.SIGTERM, signal.SIGHUP:
             signal.signal(number, lambda *_: sys.exit("ended by a signal"))
         run = Run(flags)
-        run.measure(plan.chosen(flags.cells, flags.variants, is_once=flags.scale < 1))
+        run.measure(plan.chosen(flags.cells, flags.loads or "", flags.variants, is_once=flags.scale < 1))
         results = Results(run.data)
         parts = [*render.tables(results).values(), render.beside_earlier(results), *render.caveats(results), f"The raw data is in {flags.out}."]
         print(*filter(None, parts), sep="\n\n", end="\n\n")

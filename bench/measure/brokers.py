@@ -159,11 +159,15 @@ class Cluster:
     def leader(self, topic: str) -> Broker:
         return self.nodes[self.partitions(topic)[0].leader - 1 if len(self.nodes) > 1 else 0]
 
+    def topic_name(self) -> str:
+        """A new name, for a topic that ends with the sample."""
+        self.topics.append(f"t{next(TOPIC_NUMBERS)}")
+        return self.topics[-1]
+
     def topic(self, partitions: int = 1, settings: Mapping[str, str] | None = None, replicas: int | None = None) -> str:
         """Creates an empty topic, and waits until its leaders serve it."""
-        name, replicas = f"t{next(TOPIC_NUMBERS)}", replicas or len(self.nodes)
+        name, replicas = self.topic_name(), replicas or len(self.nodes)
         every = {**({"min.insync.replicas": "2"} if replicas > 1 else {}), **self.topic_settings, **(settings or {})}
-        self.topics.append(name)
         with self.nodes[0].connect() as sock:
             if code := raw.create_topic(sock, name, partitions, list(every.items()), replicas=replicas):
                 raise RuntimeError(f"CreateTopics: error {code}")

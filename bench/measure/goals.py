@@ -3,8 +3,10 @@ from __future__ import annotations
 
 import math
 import operator
+import statistics
 from collections.abc import Iterator
 
+import capacity
 import rules
 from failover import CLIENTS, KILL_CLIENTS
 from results import Results, number, ratio_text
@@ -28,6 +30,7 @@ CEILINGS = {"produce_1k.serial_cpu_s_per_gb": 0.15, "spread.serial_cpu_s_per_gb"
 # Ottla's figure in its worst round.
 WORST = {**{f"kill.{client}_s": 0.5 for client in KILL_CLIENTS}, "steady.leader_changes": 0, "unbroken.isr_changes": 0,
          **{f"follower_{fault}.longest_s": 0.5 for fault in ("frozen", "cut", "slow")}, "follower_frozen_quorum.longest_s": 3}
+RELATIONS = {"<=": operator.le, ">=": operator.ge}
 
 
 def verdicts(results: Results) -> Iterator[str]:
@@ -50,6 +53,7 @@ def verdicts(results: Results) -> Iterator[str]:
     name = "small_batches.mb_per_s"
     yield from verdict(f"{name} / that with ottla.flush=none", of(name) / of(name, "N"), ">=", 0.8)
     yield from at_kafkas_promise(results)
+    yield from at_capacity(results)
     for key in "one_ms", "same_bytes_ms":
         yield from verdict(f"slow_sync.many_ms / slow_sync.{key}", of("slow_sync.many_ms") / of(f"slow_sync.{key}"), "<=", 2)
     for name, goal in WORST.items():
@@ -65,9 +69,24 @@ def at_kafkas_promise(results: Results) -> Iterator[str]:
             yield line(rules.verdict(comparison) == "ahead", f"{name} with ottla.flush=none / Kafka's: {ratio_text(comparison)}, goal ahead")
 
 
+def at_capacity(results: Results) -> Iterator[str]:
+    """Twice Kafka's rate on one processor, and half of its CPU on two. A load with a limit needs only 0.8 of the limit's rate."""
+    of = results.median
+    for table, key, relation, goal in ("one_processor", "per_s", ">=", 2), ("two_processors", "cpu_us", "<=", 0.5):
+        ratios = []
+        for load in capacity.LOADS:
+            cell = capacity.cell(table, load)
+            ratios.append(of(f"{cell}.{key}") / of(f"{cell}.{key}", "K"))
+            beside_kafka = list(verdict(f"{cell}.{key} / Kafka's", ratios[-1], relation, goal))
+            beside_limit = list(verdict(f"{cell}.per_s / the limit's", of(f"{cell}.per_s") / of(f"{cell}.per_s", "L"), ">=", 0.8))
+            yield from beside_kafka if RELATIONS[relation](ratios[-1], goal) else beside_limit or beside_kafka
+        if not any(map(math.isnan, ratios)):
+            yield from verdict(f"{table}, the median of {key} / Kafka's", statistics.median(ratios), relation, goal)
+
+
 def verdict(what: str, value: float, relation: str, goal: float) -> Iterator[str]:
     if not math.isnan(value):
-        is_met = {"<=": operator.le, ">=": operator.ge}[relation](value, goal)
+        is_met = RELATIONS[relation](value, goal)
         yield line(is_met, f"{what}: {'unknown' if math.isinf(value) else number(value)}, goal {relation} {number(goal)}")
 
 

@@ -2,10 +2,12 @@
 from __future__ import annotations
 
 import functools
+import re
 from collections.abc import Callable
 from typing import NamedTuple
 
 import background
+import capacity
 import failover
 import followers
 import loads
@@ -19,6 +21,7 @@ from clients import Clients, Figures
 
 # Sets of nodes. Each sample of the first gets a new node that is not started; the others last for all their cells.
 NEW, ONE, TWO_DIRECTORIES, THREE = "new nodes", "one node", "two directories", "three nodes"
+# Each table of `capacity.PROCESSORS` also has a set, which is named like it: one node, on that many processors.
 # Three new nodes for each sample. These samples mostly wait, so they all run at the same time, at the end, and share their `seconds`.
 WAITING = DEFAULTS, SHORT_SESSION, NAMESPACES = "three new nodes", "a short session", "network namespaces"
 SOAK = "three new nodes for the soak"
@@ -53,6 +56,16 @@ class Step(NamedTuple):
         """A warm-up of Kafka usually takes three rounds."""
         return self.seconds * (len(self.variants) + (0 if self.counts else 2 * self.variants.count("K")))
 
+    @property
+    def choice(self) -> str:
+        """The name by which `--cells` chooses this step. One name chooses all loads of a table of capacity."""
+        return self.cell.partition(": ")[0]
+
+    @property
+    def load(self) -> str:
+        """Empty unless this step belongs to a table of capacity."""
+        return self.cell.partition(": ")[2]
+
 
 def rounds(nodes: str, cell: str, measure: Measure, variants: str, seconds: float, rank: int = NEEDED) -> list[Step]:
     """Kafka's JVM first compiles the code for this shape of load."""
@@ -72,6 +85,17 @@ def send_steps(nodes: str, suffix: str, count: int, seconds: float) -> list[Step
             *[awaited, Step(nodes, awaited.cell, functools.partial(sends.limit, nodes=count, pauses=True), "L", 4),
               Step(nodes, f"lean_send{suffix}", sends.lean, "O", 4),
               Step(nodes, f"lean_send{suffix}", functools.partial(sends.limit, nodes=count, pauses=False), "L", 3)] * ROUNDS]
+
+
+def capacity_steps(table: str) -> list[Step]:
+    steps = [warm_up(table)]
+    for load in capacity.LOADS:
+        sample = Step(table, capacity.cell(table, load), functools.partial(capacity.broker, load=load), "KON", 6, WANTED)
+        warming = functools.partial(capacity.broker, load=load, seconds=capacity.WARM_UP_S)
+        limit = sample._replace(measure=functools.partial(capacity.limit, table=table, load=load), variants="L")
+        steps.append(sample._replace(measure=warming, variants="K", seconds=8, counts=False))
+        steps += ([sample, limit] if "limit" in load else [sample]) * ROUNDS
+    return steps
 
 
 def spread(settings: tuple[str, ...], records: int) -> Measure:
@@ -132,6 +156,8 @@ STEPS = [
     Step(THREE, "kill", failover.kill_quorum_leader, "O", 10),
     Step(THREE, "kill", failover.kill_other_leader, "O", 10),
 
+    *(step for table in capacity.PROCESSORS for step in capacity_steps(table)),
+
     Step(SOAK, "soak", scale.soak, "O", scale.SOAK_S),
 
     Step(DEFAULTS, "freeze", failover.freeze, "KO", 70),
@@ -139,7 +165,7 @@ STEPS = [
     Step(NAMESPACES, "cut", failover.cut, "KO", 70),
     hiccup(NAMESPACES, "follower_cut", followers.cut_off, "KO"),
 ]
-CELLS = list(dict.fromkeys(step.cell for step in STEPS if step.cell != WARM_UP))
+CELLS = list(dict.fromkeys(step.choice for step in STEPS if step.cell != WARM_UP))
 
 
 def at_once(waiting: list[Step]) -> list[list[Step]]:
@@ -148,9 +174,10 @@ def at_once(waiting: list[Step]) -> list[list[Step]]:
     return [[step for step in waiting if step not in alone], *([step._replace(variants=one)] for step in alone for one in step.variants)]
 
 
-def chosen(cells: list[str], variants: str, is_once: bool) -> list[Step]:
-    """The steps of these cells and variants, with the warm-up of the nodes that they use."""
-    steps = [with_variants(step, variants) for step in STEPS if step.cell in (*cells, WARM_UP)]
+def chosen(cells: list[str], pattern: str, variants: str, is_once: bool) -> list[Step]:
+    """The steps of these cells and variants, with the warm-up of the nodes that they use. `pattern` selects the loads of capacity."""
+    steps = [with_variants(step, variants) for step in STEPS
+             if step.choice in (*cells, WARM_UP) and (not step.load or re.search(pattern, step.load))]
     used = {(step.nodes, program(one)) for step in steps if step.counts for one in step.variants}
     steps = [step._replace(variants="".join(one for one in step.variants if (step.nodes, program(one)) in used)) for step in steps]
     if is_once:

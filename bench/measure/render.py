@@ -15,6 +15,7 @@ from results import Results, figure_text, number, ratio_text
 from rules import Comparison
 from tables import (
     BESIDE_THE_LIMIT,
+    CAPACITY,
     HEADLINES,
     KAFKA_PAIRS,
     LOADS,
@@ -65,7 +66,7 @@ def beside_earlier(results: Results) -> str:
 
 def figure_table(results: Results, variants: str, rows: Mapping[str, str], with_range: bool = True) -> str:
     """Leaves out the rows without a result, and the columns that are empty then. Without any row there is no table."""
-    pairs = ["OL"] if variants == BESIDE_THE_LIMIT else [pair for pair in PAIRS if set(pair) <= set(variants)]
+    pairs = [pair for pair in PAIRS if set(pair) <= set(variants)] + (["OL"] if variants in (BESIDE_THE_LIMIT, CAPACITY) else [])
     head = ["measure", *(NAMES[one] for one in variants), *(f"{SHORT_NAMES[ottla]} / {SHORT_NAMES[other]}" for ottla, other in map(list, pairs))]
     lines = []
     for label, name in rows.items():

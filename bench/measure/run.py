@@ -16,6 +16,7 @@ from typing import Any
 
 import background
 import brokers
+import capacity
 import disk
 import failover
 import machine
@@ -182,14 +183,18 @@ class Run:
         if kind == plan.NAMESPACES:
             network.build(count)
             places = [brokers.Place(place.port, network.host(node), network.entry(node)) for node, place in enumerate(places, 1)]
+        if kind in capacity.PROCESSORS:
+            places = [place._replace(entry=capacity.pinned(kind)) for place in places]
         nodes: list[brokers.Broker] = []
         for place in places:
             port = place.port
             folder, settings = self.folder / f"{program}-{port}", brokers.voter(place, places)
             if kind != plan.NEW:
                 settings |= brokers.PROMPT_REMOVAL
-            if kind == plan.ONE:
+            if kind in (plan.ONE, *capacity.PROCESSORS):
                 settings |= brokers.secured(port, self.clients.certificates)
+            if kind in capacity.PROCESSORS:
+                settings |= capacity.SETTINGS
             if kind == plan.TWO_DIRECTORIES:
                 settings |= {**background.SETTINGS, "log.dirs": ",".join(map(str, background.directories(folder)))}
             if kind == plan.THREE:
@@ -235,7 +240,7 @@ def drop_from_cache(binary: pathlib.Path) -> None:
 
 
 def is_told(key: str) -> bool:
-    return not any(word in key for word in ("client_", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "records", "series_"))
+    return not any(word in key for word in ("client_cpu", "wall_", "disk_", "cpu_s_0", "cpu_s_1", "cpu_s_2", "cpu_ns", "records", "series_"))
 
 
 def about(flags: argparse.Namespace) -> dict[str, Any]:

@@ -1,6 +1,8 @@
 """The rows of the published tables. A row names a figure as `cell.key`, and its label must be clear alone, because the README may take it."""
 from __future__ import annotations
 
+import capacity
+
 # The variants, by their letters.
 NAMES = {"K": "Kafka", "F": "Kafka, `flush.messages=1`", "O": "Ottla", "N": "Ottla, `ottla.flush=none`", "L": "a plain program",
          "P": "the earlier release", "Q": "the earlier release, `ottla.flush=none`"}
@@ -10,8 +12,8 @@ PUBLISHED = "KFONL"
 # The variants that are compared: both as they ship, both with Ottla's promise, and both with Kafka's.
 KAFKA_PAIRS = ("OK", "OF", "NK")
 PAIRS = (*KAFKA_PAIRS, "OP", "NQ")
-# Only the table with these variants divides by the plain program. Elsewhere, stalls of the disk decide that program's figures.
-BESIDE_THE_LIMIT = "LO"
+# Only the tables with these variants divide by the plain program. Elsewhere, stalls of the disk decide that program's figures.
+BESIDE_THE_LIMIT, CAPACITY = "LO", "KONL"
 
 
 def speed(what: str, name: str) -> dict[str, str]:
@@ -34,6 +36,17 @@ PIPELINE = "kafkajs at 300 records/s"
 def load_rows(unit: str, key: str, send_unit: str, send_key: str) -> dict[str, str]:
     return {**{f"{name}: {unit}": f"{cell}.{key}" for cell, name in LOADS.items()},
             **{f"{name}: {send_unit}": f"{cell}.{send_key}" for cell, name in SENDS.items()}}
+
+
+def capacity_rows(table: str, processors: str, with_cpu: bool) -> dict[str, str]:
+    rows = {}
+    for load in capacity.LOADS:
+        label, cell, unit = f"{load['name']}, on {processors}", capacity.cell(table, load), capacity.unit(load)
+        rows[f"{label}: {unit}s/s"] = f"{cell}.per_s"
+        if with_cpu:
+            cpu, key = ("CPU-ns", "cpu_ns") if unit == "record" else ("CPU-µs", "cpu_us")
+            rows[f"{label}: {cpu} for a {unit}"] = f"{cell}.{key}"
+    return rows
 
 
 # The name of a table's marker, its variants, and its rows.
@@ -70,6 +83,8 @@ TABLES: dict[str, tuple[str, dict[str, str]]] = {
         "read 2 GB, cold, and check them: CPU-s/GB": "backlog.checked_cpu_s_per_gb",
         **{f"{name}: CPU-µs": f"{cell}.cpu_us" for cell, name in SENDS.items()},
         "a send of the lean client: µs": "lean_send.send_us", "a send of the lean client, three replicas: µs": "lean_send_3.send_us"}),
+    "one_processor": (CAPACITY, capacity_rows("one_processor", "one processor", with_cpu=False)),
+    "two_processors": (CAPACITY, capacity_rows("two_processors", "two processors", with_cpu=True)),
     "failover": ("KO", {
         **gaps("killed leader", "kill"), **gaps("frozen leader", "freeze"), **gaps("cut-off leader", "cut"),
         "changes of leaders under full load": "steady.leader_changes"}),

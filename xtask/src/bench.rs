@@ -4,10 +4,16 @@ use std::process::Command;
 
 use crate::source;
 
+/// The flags that name a given binary, and the package that is built without each.
+const PROGRAMS: [(&str, &str); 2] = [("--ottla", "ottla"), ("--generator", "ottla-bench")];
+
 /// Runs `bench/measure` with these arguments.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    if !args.iter().any(|arg| arg == "--help" || arg == "-h") {
-        harness::cargo(&["build", "--release", "--locked", "-p", "ottla", "-p", "ottla-bench"])?;
+    let has = |flag: &str| args.iter().any(|arg| arg.split('=').next() == Some(flag));
+    let missing = PROGRAMS.iter().filter(|(flag, _)| !has(flag));
+    let packages: Vec<&str> = missing.flat_map(|(_, package)| ["-p", package]).collect();
+    if !packages.is_empty() && !has("--help") && !has("-h") {
+        harness::cargo(&[&["build", "--release", "--locked"], &packages[..]].concat())?;
     }
     harness::run(
         Command::new("python3").arg("bench/measure").args(args).current_dir(source::root()),
