@@ -96,7 +96,7 @@ static void write_ring(long from, long to) {
     must(pwritev(file, parts, length > first ? 2 : 1, from) == length, "pwritev");
 }
 
-static void *sync_and_answer(void *) {
+[[noreturn]] static void *sync_and_answer(void *) {
     static const char response[SMALL] = {};
     long done[CONNECTIONS_MAX] = {}, complete[CONNECTIONS_MAX];
     for (long synced = 0;;) {
