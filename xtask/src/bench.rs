@@ -11,9 +11,11 @@ const PROGRAMS: [(&str, &str); 2] = [("--ottla", "ottla"), ("--generator", "ottl
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let has = |flag: &str| args.iter().any(|arg| arg.split('=').next() == Some(flag));
     let missing = PROGRAMS.iter().filter(|(flag, _)| !has(flag));
-    let packages: Vec<&str> = missing.flat_map(|(_, package)| ["-p", package]).collect();
+    let packages: Vec<&str> = missing.flat_map(|(_, package)| ["-p", *package]).collect();
     if !packages.is_empty() && !has("--help") && !has("-h") {
-        harness::cargo(&[&["build", "--release", "--locked"], &packages[..]].concat())?;
+        let mut words = vec!["build", "--release", "--locked"];
+        words.extend(packages);
+        harness::cargo(&words)?;
     }
     harness::run(
         Command::new("python3").arg("bench/measure").args(args).current_dir(source::root()),
