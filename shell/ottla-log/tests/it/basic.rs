@@ -306,7 +306,9 @@ fn producers_on_one_thread_share_their_writes() {
         producer(dir.clone(), log.clone()).await;
         let (before, _) = dir.writes();
         let start = {
-            let (env, dir, log) = (env.clone(), dir.clone(), log.clone());
+            let env = env.clone();
+            let dir = dir.clone();
+            let log = log.clone();
             async move {
                 let spawn = |_| env.spawn("producer", producer(dir.clone(), log.clone()));
                 for task in Vec::from_iter((0..PRODUCERS).map(spawn)) {
