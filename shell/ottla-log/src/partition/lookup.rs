@@ -177,8 +177,11 @@ impl<E: Env> PartitionLog<E> {
             Some((position, next_offset)) => {
                 let mut walk =
                     self.walk_from(position, next_offset..view.end).reading(SEARCH_BYTES);
-                // No checksum has confirmed the length of the entry's batch, so only a whole batch proves this position.
-                if !walk.is_at_whole(&source).map_err(failed)? {
+                // No checksum has confirmed the length of the entry's batch, and a damaged one may lead to a later batch. So only a
+                // whole batch with the very next offset proves this position.
+                let next = HeaderWalk::short(&source, position).next_batch().ok().flatten();
+                let is_adjacent = next.is_some_and(|(_, next)| next.base_offset == next_offset);
+                if !is_adjacent || !walk.is_at_whole(&source).map_err(failed)? {
                     walk = self.walk_near(view, entry.offset, &source)?.reading(SEARCH_BYTES);
                 }
                 (entry.offset, walk)
