@@ -32,10 +32,11 @@ impl Str {
     /// Wraps `bytes` without copying them. Invalid UTF-8 becomes U+FFFD, as in Kafka, so that a client with a wrong encoding gets a
     /// response instead of a closed connection.
     pub fn from_utf8_lossy(bytes: Bytes) -> Self {
-        match std::str::from_utf8(&bytes) {
-            Ok(_) => Self(ByteString::try_from(bytes).expect("the bytes have just been checked")),
-            Err(_) => Self::from(String::from_utf8_lossy(&bytes).into_owned()),
+        // `try_from` does not return the bytes after a failure. The check for ASCII is the cheaper one, and nearly always suffices.
+        if bytes.is_ascii() || std::str::from_utf8(&bytes).is_ok() {
+            return Self(ByteString::try_from(bytes).expect("the bytes have just been checked"));
         }
+        Self::from(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     #[inline]

@@ -43,22 +43,24 @@ pub(super) async fn of_commit<E: Env>(
                     ..0 => i64::MAX,
                     next => next - previous.offset,
                 };
-                let state = known.and_then(|known| known.partitions.get(&index));
-                let is_in_sync =
-                    state.is_some_and(|state| state.isr.contains(&node.identity.node_id));
-                let may_pass_removed =
-                    match hosted.as_ref().and_then(|topic| topic.partition(index)) {
-                        // A follower adopts its leader's log start offset. But its own retention may have removed more, so the leader
-                        // decides.
-                        Some(replica) if is_in_sync => {
-                            replica.log.offsets().log_start_offset > previous.offset
-                        }
-                        _ => {
-                            step > SMALL_STEP
-                                || now_ms.saturating_sub(previous.commit_timestamp_ms) >= QUICK_MS
-                        }
-                    };
-                if step > 0 && may_pass_removed {
+                if step <= 0 {
+                    continue;
+                }
+                let replica = hosted.as_ref().and_then(|topic| topic.partition(index));
+                // A follower adopts its leader's log start offset. But its own retention may have removed more, so the leader decides.
+                let is_removed_here =
+                    replica.map(|replica| replica.log.offsets().log_start_offset > previous.offset);
+                let is_far_or_late = step > SMALL_STEP
+                    || now_ms.saturating_sub(previous.commit_timestamp_ms) >= QUICK_MS;
+                let is_in_sync = || {
+                    let state = known.and_then(|known| known.partitions.get(&index));
+                    state.is_some_and(|state| state.isr.contains(&node.identity.node_id))
+                };
+                let may_pass_removed = match is_removed_here {
+                    Some(is_removed) if is_removed == is_far_or_late || is_in_sync() => is_removed,
+                    _ => is_far_or_late,
+                };
+                if may_pass_removed {
                     wanted.push((topic.topic_id, index));
                 }
             }

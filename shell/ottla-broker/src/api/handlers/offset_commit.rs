@@ -88,7 +88,8 @@ fn split(
         partitions: partitions.collect(),
         ..Default::default()
     };
-    asked.partitions.retain(|partition| exists(partition.partition_index));
+    let mut errors = answer.partitions.iter().map(|partition| partition.error_code);
+    asked.partitions.retain(|_| errors.next() == Some(ErrorCode::None.code()));
     if asked.partitions.is_empty() {
         return (answer, None);
     }
