@@ -73,6 +73,8 @@ pub fn decompress(
             let mut unpacker = Unpacker::default();
             let length = unpacker.fill(codec, input, max_output, FrameSource::Log)?;
             unpacker.buffer.truncate(length);
+            // Readers keep many batches, and a codec asks for far more room than a small batch fills.
+            unpacker.buffer.shrink_to_fit();
             Ok(unpacker.buffer.into())
         }
     }

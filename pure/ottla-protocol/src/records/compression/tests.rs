@@ -63,6 +63,19 @@ fn an_unpacker_that_is_used_again_gives_the_same_results() {
     }
 }
 
+/// Goal: a reader that keeps many batches keeps only the memory of their records.
+#[test]
+fn decompressed_bytes_have_no_spare_room() {
+    for codec in Compression::ALL {
+        for length in [100, 16_385, 70_000] {
+            let packed = compress(codec, None, &vec![7; length]).expect("compresses");
+            let bytes = decompress(codec, &packed, LIMIT).expect("decompresses");
+            let capacity = bytes.try_into_mut().expect("has one owner").capacity();
+            assert_eq!(capacity, length, "{}", codec.name());
+        }
+    }
+}
+
 #[test]
 fn a_small_zstd_frame_with_a_window_above_the_limit_is_an_error() {
     // The flags, the window, a content size of four bytes, and one raw block with one byte.
