@@ -102,6 +102,9 @@ pub struct LogConfig {
     pub max_message_bytes: u32,
     /// Limit for a decompressed batch.
     pub max_decompressed_message_bytes: u32,
+    /// Limit for the decompressed bytes that the check of a producer's batch has in memory together. It follows the node's memory
+    /// budget, and is no setting of the topic.
+    pub unpack_memory_bytes: usize,
     pub message_timestamp_type: TimestampKind,
     pub message_timestamp_before_max_ms: i64,
     pub message_timestamp_after_max_ms: i64,
@@ -153,6 +156,7 @@ impl Default for LogConfig {
             min_insync_replicas: 1,
             max_message_bytes: (1 << 20) + 12,
             max_decompressed_message_bytes: 2_147_483_639,
+            unpack_memory_bytes: usize::MAX,
             message_timestamp_type: TimestampKind::CreateTime,
             message_timestamp_before_max_ms: i64::MAX,
             message_timestamp_after_max_ms: 3_600_000,

@@ -17,6 +17,10 @@ const BUFFERS_PARTS: u64 = 4;
 const BUFFERS_STEP: u64 = 48 << 20;
 const BUDGET_STEP: u64 = 1 << 30;
 const MEMORY_STEP: u64 = 16 << 30;
+/// The budget divided by this is the most for the decompressed bytes of one batch. A conversion needs them about three times.
+const UNPACK_PARTS: u64 = 4;
+/// Any snappy block within the default `max.message.bytes` fits into this.
+const UNPACK_MIN: u64 = 32 << 20;
 /// The limit of open files divided by this is for logs. More than `LOG_FILES_MAX` would not help them.
 const LOG_FILES_PARTS: u64 = 8;
 const LOG_FILES_MAX: u64 = 4096;
@@ -81,6 +85,11 @@ impl ResourceLimits {
 pub(crate) fn budget_bytes(budget: i64, memory: Option<u64>) -> u64 {
     let own = memory.map_or(MEMORY_MAX, |memory| (memory / MEMORY_PARTS).min(MEMORY_MAX));
     u64::try_from(budget).unwrap_or(own)
+}
+
+/// Limit for the decompressed bytes that the check of a producer's batch has in memory together. `budget` is in bytes.
+pub(crate) fn unpack_memory_bytes(budget: u64) -> usize {
+    usize::try_from((budget / UNPACK_PARTS).max(UNPACK_MIN)).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

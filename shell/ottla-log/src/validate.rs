@@ -97,7 +97,8 @@ impl Rejection {
     }
 }
 
-/// Limit for a decompressed batch during validation. It protects the node's memory, so topics cannot raise it.
+/// Limit for a decompressed batch during validation. It bounds the time of the check and the memory of later readers, so topics
+/// cannot raise it.
 pub const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 /// The highest offset that a log takes from a leader, or from which it assigns offsets. No real log comes near it, and adding the

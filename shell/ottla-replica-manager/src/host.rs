@@ -26,6 +26,8 @@ pub struct ReplicaHandles<E: Env> {
     pub security: Arc<dyn HostSecurity<E>>,
     /// The fetchers for each leader, unless `num.replica.fetchers` is set.
     pub default_fetchers: u32,
+    /// Limit for the decompressed bytes that the check of a producer's batch has in memory together.
+    pub unpack_memory_bytes: usize,
 }
 
 /// The node's credentials and users.

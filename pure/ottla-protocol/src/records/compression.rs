@@ -1,5 +1,6 @@
 //! The codecs of record batches. Decompression itself stops at the caller's limit, whatever size the data announces.
 
+mod output;
 mod gzip;
 mod lz4;
 mod snappy;
@@ -8,8 +9,10 @@ mod zstd;
 use bytes::Bytes;
 
 use crate::records::batch_error::BatchError;
+use output::CodecOutput;
 
 pub use lz4::repair_header_checksum;
+pub use output::UnpackLimits;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Compression {
@@ -70,12 +73,10 @@ pub fn decompress(
         Compression::None if input.len() > max_output => Err(BatchError::TooLarge { max_output }),
         Compression::None => Ok(Bytes::copy_from_slice(input)),
         _ => {
-            let mut unpacker = Unpacker::default();
-            let length = unpacker.fill(codec, input, max_output, FrameSource::Log)?;
-            unpacker.buffer.truncate(length);
-            // Readers keep many batches, and a codec asks for far more room than a small batch fills.
-            unpacker.buffer.shrink_to_fit();
-            Ok(unpacker.buffer.into())
+            let limits = UnpackLimits { total_bytes: max_output, held_bytes: max_output };
+            let mut output = CodecOutput::new(Vec::new(), limits, None);
+            Unpacker::default().fill(codec, input, FrameSource::Log, &mut output)?;
+            Ok(output.into_bytes())
         }
     }
 }
@@ -84,47 +85,53 @@ pub fn decompress(
 /// than lz4 decompression.
 #[derive(Default)]
 pub struct Unpacker {
-    /// Reused for each batch. Only its first bytes belong to the last batch.
     buffer: Vec<u8>,
     zstd: zstd::ZstdContext,
 }
 
 impl Unpacker {
     /// The maximum size of the buffer that is kept between batches. A larger one is freed after its batch.
-    const KEPT_MAX: usize = 4 << 20;
+    const KEPT_MAX: usize = output::PART_BYTES;
 
-    /// Like [`decompress`], but lends the bytes to `read`, and rejects lz4 frames that Kafka's consumers cannot read.
-    pub fn read<T>(
+    /// Like [`decompress`], but lends the bytes to `take`, and rejects lz4 frames that Kafka's consumers cannot read.
+    ///
+    /// More than 4 MiB come in several parts, so that the memory does not grow with the batch. The second argument of `take` says
+    /// that its part is the only one. An error may follow any number of parts.
+    pub fn read(
         &mut self,
         codec: Compression,
         input: &[u8],
-        max_output: usize,
-        read: impl FnOnce(&[u8]) -> T,
-    ) -> Result<T, BatchError> {
+        limits: UnpackLimits,
+        take: &mut dyn FnMut(&[u8], bool),
+    ) -> Result<(), BatchError> {
         if codec == Compression::None {
-            return decompress(codec, input, max_output).map(|bytes| read(&bytes));
+            return decompress(codec, input, limits.total_bytes).map(|bytes| take(&bytes, true));
         }
-        let length = self.fill(codec, input, max_output, FrameSource::Producer);
-        let found = length.map(|length| read(&self.buffer[..length]));
-        if self.buffer.len() > Self::KEPT_MAX {
-            self.buffer = Vec::new();
+        let mut output = CodecOutput::new(std::mem::take(&mut self.buffer), limits, Some(take));
+        let filled = self.fill(codec, input, FrameSource::Producer, &mut output);
+        if filled.is_ok() {
+            output.pass_last();
+        }
+        let buffer = output.into_buffer();
+        if buffer.len() <= Self::KEPT_MAX {
+            self.buffer = buffer;
         }
         self.zstd.keep_at_most(Self::KEPT_MAX);
-        found
+        filled
     }
 
     fn fill(
         &mut self,
         codec: Compression,
         input: &[u8],
-        max_output: usize,
         source: FrameSource,
-    ) -> Result<usize, BatchError> {
+        output: &mut CodecOutput<'_>,
+    ) -> Result<(), BatchError> {
         match codec {
-            Compression::Gzip => gzip::decompress(input, max_output, &mut self.buffer),
-            Compression::Snappy => snappy::decompress(input, max_output, &mut self.buffer),
-            Compression::Lz4 => lz4::decompress(input, max_output, source, &mut self.buffer),
-            _ => self.zstd.decompress(input, max_output, &mut self.buffer),
+            Compression::Gzip => gzip::decompress(input, output),
+            Compression::Snappy => snappy::decompress(input, output),
+            Compression::Lz4 => lz4::decompress(input, source, output),
+            _ => self.zstd.decompress(input, output),
         }
     }
 }
@@ -134,22 +141,6 @@ impl Unpacker {
 enum FrameSource {
     Producer,
     Log,
-}
-
-/// Returns the first `end` bytes of `buffer`, and first extends the buffer if it is shorter.
-fn up_to(buffer: &mut Vec<u8>, end: usize) -> &mut [u8] {
-    if buffer.len() < end {
-        buffer.resize(end, 0);
-    }
-    &mut buffer[..end]
-}
-
-/// The room for a decoder that has written `done` bytes to `buffer`, and cannot tell how many follow. It reaches one byte past
-/// `max_output` at most, which shows that the output is too large.
-fn with_room(buffer: &mut Vec<u8>, done: usize, max_output: usize) -> &mut [u8] {
-    const STEP_MIN: usize = 16 << 10;
-    let end = if done < buffer.len() { buffer.len() } else { done + done.max(STEP_MIN) };
-    up_to(buffer, end.min(max_output.saturating_add(1)))
 }
 
 #[cfg(test)]

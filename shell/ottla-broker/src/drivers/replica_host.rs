@@ -16,7 +16,7 @@ use super::NodeHandles;
 use super::channel::ControllerChannel;
 use super::metadata::MetadataDriver;
 use super::peers::BrokerConnections;
-use crate::resource_limits::budget_bytes;
+use crate::resource_limits::{budget_bytes, unpack_memory_bytes};
 use crate::security::keyring::{Keyring, PeerRole};
 use crate::security::users;
 
@@ -28,6 +28,7 @@ impl<E: Env> NodeHandles<E> {
         let budget = budget_bytes(self.config.get().ottla.memory_budget, self.env.memory_bytes());
         ReplicaHandles {
             default_fetchers: default_fetchers(self.env.processors(), budget),
+            unpack_memory_bytes: unpack_memory_bytes(budget),
             env: self.env.clone(),
             identity: self.identity.clone(),
             config: self.config.shared(),

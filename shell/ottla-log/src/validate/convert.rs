@@ -46,7 +46,7 @@ pub(super) fn rebuild(
         control: header.is_control(),
         ..BatchOptions::default()
     });
-    let unpacked_max = super::records::unpacked_max(rules.config);
+    let unpacked_max = super::records::unpack_limits(rules.config).held_bytes;
     let iter =
         records(header, batch, unpacked_max).map_err(|error| Rejection::of_records(&error))?;
     for record in iter {

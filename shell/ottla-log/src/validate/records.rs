@@ -4,7 +4,8 @@ use std::cell::RefCell;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::{
-    BATCH_HEADER_SIZE, BatchHeader, Compression, RecordRefs, TimestampType, Unpacker, skim,
+    BATCH_HEADER_SIZE, BatchError, BatchHeader, Compression, OutlineReader, RecordOutline,
+    RecordRefs, TimestampType, UnpackLimits, Unpacker, skim,
 };
 
 use super::{BatchOrigin, BatchRules, Depth, RecordError, Rejection, UNPACKED_BYTES_MAX};
@@ -40,11 +41,26 @@ pub(super) fn check(
     if codec == Compression::None {
         return check_unpacked(header, packed, rules);
     }
-    let reject = |error| Rejection::of_records(&error);
-    let check = |body: &[u8]| check_unpacked(header, body, rules);
+    // The usual batch comes whole, and takes the fast scan. A large one is never in memory as a whole.
+    let mut whole = None;
+    let mut reader = OutlineReader::new(header);
+    let mut checked = CheckedRecords::new(rules);
+    let mut take = |part: &[u8], is_whole: bool| {
+        if is_whole {
+            whole = Some(check_unpacked(header, part, rules));
+        } else {
+            reader.read(part, &mut |record| checked.add(record));
+        }
+    };
+    let limits = unpack_limits(rules.config);
     UNPACKER
-        .with_borrow_mut(|unpacker| unpacker.read(codec, packed, unpacked_max(rules.config), check))
-        .map_err(reject)?
+        .with_borrow_mut(|unpacker| unpacker.read(codec, packed, limits, &mut take))
+        .map_err(|error| Rejection::of_records(&error))?;
+    if let Some(result) = whole {
+        return result;
+    }
+    reader.finish().map_err(unreadable)?;
+    checked.into_result()
 }
 
 thread_local! {
@@ -65,32 +81,73 @@ fn check_unpacked(
     {
         return Ok((*skimmed.timestamps.end()).max(-1));
     }
-    let mut invalid = InvalidRecords::default();
-    let mut max_timestamp = -1;
-    for (index, record) in (0..).zip(RecordRefs::new(header, body)) {
-        let record = record.map_err(|error| Rejection::invalid_record(error.to_string()))?;
-        if record.offset_delta != index {
-            invalid.add(index, format!(
-                "Inner record {} inside the record batch does not have incremental offsets, expected offset is {index}",
-                record.offset_delta
-            ));
-        }
-        if needs_keys && record.key.is_none() {
-            invalid.add(index, "Compacted topic cannot accept message without key.".to_owned());
-        }
-        if !allowed.contain(record.timestamp) {
-            invalid.add_timestamp(index, record.timestamp, &allowed);
-        }
-        max_timestamp = max_timestamp.max(record.timestamp);
+    let mut checked = CheckedRecords::new(rules);
+    for record in RecordRefs::new(header, body) {
+        let record = record.map_err(unreadable)?;
+        checked.add(RecordOutline {
+            offset_delta: record.offset_delta,
+            timestamp: record.timestamp,
+            has_key: record.key.is_some(),
+        });
     }
-    invalid.into_result().map(|()| max_timestamp)
+    checked.into_result()
 }
 
-/// Limit for a decompressed batch.
-pub(super) fn unpacked_max(config: &LogConfig) -> usize {
-    usize::try_from(config.max_decompressed_message_bytes)
+fn unreadable(error: BatchError) -> Rejection {
+    Rejection::invalid_record(error.to_string())
+}
+
+/// Limits for a decompressed batch. A batch that must be in memory as a whole may have only `held_bytes`.
+pub(super) fn unpack_limits(config: &LogConfig) -> UnpackLimits {
+    let total_bytes = usize::try_from(config.max_decompressed_message_bytes)
         .unwrap_or(usize::MAX)
-        .min(UNPACKED_BYTES_MAX)
+        .min(UNPACKED_BYTES_MAX);
+    UnpackLimits { total_bytes, held_bytes: total_bytes.min(config.unpack_memory_bytes) }
+}
+
+/// Checks the records of a batch one by one, in order.
+struct CheckedRecords {
+    needs_keys: bool,
+    allowed: AllowedTimes,
+    next_index: i32,
+    max_timestamp: i64,
+    invalid: InvalidRecords,
+}
+
+impl CheckedRecords {
+    fn new(rules: &BatchRules<'_>) -> CheckedRecords {
+        CheckedRecords {
+            needs_keys: rules.config.cleanup_policy.compact,
+            allowed: AllowedTimes::new(rules),
+            next_index: 0,
+            max_timestamp: -1,
+            invalid: InvalidRecords::default(),
+        }
+    }
+
+    fn add(&mut self, RecordOutline { offset_delta, timestamp, has_key }: RecordOutline) {
+        let index = self.next_index;
+        self.next_index += 1;
+        if offset_delta != index {
+            self.invalid.add(index, format!(
+                "Inner record {offset_delta} inside the record batch does not have incremental offsets, expected offset is {index}"
+            ));
+        }
+        if self.needs_keys && !has_key {
+            let text = "Compacted topic cannot accept message without key.";
+            self.invalid.add(index, text.to_owned());
+        }
+        if !self.allowed.contain(timestamp) {
+            self.invalid.add_timestamp(index, timestamp, &self.allowed);
+        }
+        self.max_timestamp = self.max_timestamp.max(timestamp);
+    }
+
+    /// Returns the largest timestamp.
+    fn into_result(self) -> Result<i64, Rejection> {
+        self.invalid.into_result()?;
+        Ok(self.max_timestamp)
+    }
 }
 
 /// The timestamps that the topic accepts from producers.

@@ -292,3 +292,26 @@ fn linked_lz4_blocks_are_rejected() {
         assert_eq!(code(batch.clone(), &config), ErrorCode::InvalidRecord);
     }
 }
+
+/// Goal: a batch that is larger than the memory for its check meets the same rules as any other, unless it must be converted.
+#[test]
+fn a_large_batch_is_checked_in_little_memory() {
+    let config = LogConfig { unpack_memory_bytes: 8 << 20, ..LogConfig::default() };
+    let cleanup_policy = Cleanup { delete: false, compact: true };
+    let compacted = LogConfig { cleanup_policy, ..config.clone() };
+    let converting = LogConfig { compression: CompressionTarget::Zstd(1), ..config.clone() };
+    let value = vec![0; 5 << 20];
+    for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4] {
+        let mut builder =
+            BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+        builder.push(NOW, Some(b"key"), Some(&value[..]), &[("h", None)]);
+        builder.push(NOW - 1, None, Some(&value[..]), &[]);
+        let batch = builder.build();
+        let passed = validate(batch.clone(), &rules(&config)).unwrap();
+        assert_eq!(passed.records.as_ptr(), batch.as_ptr(), "{compression:?} was rewritten");
+        let rejection = validate(batch.clone(), &rules(&compacted)).unwrap_err();
+        let indexes = Vec::from_iter(rejection.record_errors.iter().map(|one| one.batch_index));
+        assert_eq!((rejection.code, indexes), (ErrorCode::InvalidRecord, vec![1]));
+        assert_eq!(code(batch, &converting), ErrorCode::MessageTooLarge);
+    }
+}

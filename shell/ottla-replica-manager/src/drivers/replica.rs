@@ -47,6 +47,7 @@ pub struct ReplicaDriver<E: Env> {
     proofs: Mutex<RemovalProofs>,
     /// Dynamic keys of brokers whose values are invalid on this node.
     invalid_keys: Mutex<Vec<String>>,
+    unpack_memory_bytes: usize,
 }
 
 impl<E: Env> ReplicaDriver<E> {
@@ -59,6 +60,7 @@ impl<E: Env> ReplicaDriver<E> {
             applied_end: AtomicI64::new(-1),
             proofs: Mutex::new(RemovalProofs::new(node.node_id)),
             invalid_keys: Mutex::default(),
+            unpack_memory_bytes: handles.unpack_memory_bytes,
             env,
             data_dirs,
             registry,

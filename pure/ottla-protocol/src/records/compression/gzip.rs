@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 
-use super::{Compression, with_room};
+use super::{CodecOutput, Compression};
 use crate::records::batch_error::BatchError;
 
 pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, BatchError> {
@@ -19,32 +19,23 @@ pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, Batc
     written.map_err(|_| BatchError::Corrupt(Compression::Gzip))
 }
 
-/// Writes all members to the start of `output`, and returns the number of bytes.
-pub(super) fn decompress(
-    input: &[u8],
-    max_output: usize,
-    output: &mut Vec<u8>,
-) -> Result<usize, BatchError> {
+pub(super) fn decompress(input: &[u8], output: &mut CodecOutput<'_>) -> Result<(), BatchError> {
     let mut member = GzDecoder::new(input);
-    let mut done = 0;
     loop {
-        let read = member.read(&mut with_room(output, done, max_output)[done..]);
+        let read = member.read(output.stream_room());
         let count = read.map_err(|_| BatchError::Corrupt(Compression::Gzip))?;
-        done += count;
-        if done > max_output {
-            return Err(BatchError::TooLarge { max_output });
-        }
+        output.advance(count)?;
         if count > 0 {
             continue;
         }
         let rest = member.into_inner();
         // A decoder clears its window of 32 KiB first, so none is made for the usual end.
         if rest.is_empty() {
-            return Ok(done);
+            return Ok(());
         }
         member = GzDecoder::new(rest);
         if member.header().is_none() {
-            return Ok(done);
+            return Ok(());
         }
     }
 }

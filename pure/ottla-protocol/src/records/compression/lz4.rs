@@ -16,7 +16,7 @@ use ::lz4::block::decompress_to_buffer;
 use lz4_flex::block::decompress_into_with_dict;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
-use super::{Compression, FrameSource, up_to};
+use super::{CodecOutput, Compression, FrameSource};
 use crate::records::batch_error::BatchError;
 
 const MAGIC: u32 = 0x184D_2204;
@@ -48,13 +48,11 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, BatchError> {
     encoder.finish().map_err(|_| corrupt())
 }
 
-/// Writes to the start of `output`, and returns the number of bytes.
 pub(super) fn decompress(
     input: &[u8],
-    max_output: usize,
     source: FrameSource,
-    output: &mut Vec<u8>,
-) -> Result<usize, BatchError> {
+    output: &mut CodecOutput<'_>,
+) -> Result<(), BatchError> {
     let Lz4FrameHead { flags, block_max, start } =
         Lz4FrameHead::parse(input).ok_or_else(corrupt)?;
     let stands_alone = flags & INDEPENDENT != 0;
@@ -62,14 +60,13 @@ pub(super) fn decompress(
         return Err(BatchError::InvalidRecord(LINKED));
     }
     let mut rest = &input[start..];
-    let mut done = 0;
     let mut has_empty_block = false;
     loop {
         let size = take_u32(&mut rest)?;
         if size == 0 {
             let checksum = if flags & CONTENT_CHECKSUM != 0 { 4 } else { 0 };
             // Bytes after the first frame are ignored.
-            return if rest.len() >= checksum { Ok(done) } else { Err(corrupt()) };
+            return if rest.len() >= checksum { Ok(()) } else { Err(corrupt()) };
         }
         let length = (size & !STORED) as usize;
         if length > block_max || length > rest.len() {
@@ -80,38 +77,35 @@ pub(super) fn decompress(
         if flags & BLOCK_CHECKSUM != 0 && take_u32(&mut rest)? != xxh32(block) {
             return Err(corrupt());
         }
-        let free = block_max.min(max_output - done);
+        let free = block_max.min(output.left());
         let written = if size & STORED == 0 {
-            let end = done + free.min(block.len().saturating_mul(RATIO_MAX));
-            unpack(block, stands_alone, source, up_to(output, end), done)
+            let (before, into) = output.block_room(free.min(block.len().saturating_mul(RATIO_MAX)));
+            unpack(block, stands_alone, source, before, into)
         } else if length <= free {
-            up_to(output, done + length)[done..].copy_from_slice(block);
+            output.block_room(length).1.copy_from_slice(block);
             Ok(length)
         } else {
             Err(corrupt())
         }
         // If a whole block would still have fit below the limit, the data itself is damaged.
-        .map_err(|error| {
-            if free < block_max { BatchError::TooLarge { max_output } } else { error }
-        })?;
+        .map_err(|error| if free < block_max { output.too_large() } else { error })?;
         if written == 0 {
             has_empty_block = true;
         } else if has_empty_block && source == FrameSource::Producer {
             return Err(BatchError::InvalidRecord(EMPTY_BLOCK));
         }
-        done += written;
+        output.advance(written)?;
     }
 }
 
-/// Decompresses a block into `output` from `start` on. Returns the number of bytes.
+/// Decompresses a block that follows the bytes `before`. Returns the number of bytes.
 fn unpack(
     block: &[u8],
     stands_alone: bool,
     source: FrameSource,
-    output: &mut [u8],
-    start: usize,
+    before: &[u8],
+    into: &mut [u8],
 ) -> Result<usize, BatchError> {
-    let (before, into) = output.split_at_mut(start);
     // `LZ4_decompress_safe` of liblz4 is the fastest. But its binding cannot read linked blocks, and it refuses a block that ends
     // too soon after its last match. Logs may hold both, so lz4_flex is the fallback for them.
     if stands_alone
@@ -123,7 +117,8 @@ fn unpack(
     if source == FrameSource::Producer {
         return Err(corrupt());
     }
-    let window = if stands_alone { &[][..] } else { &before[start.saturating_sub(WINDOW)..] };
+    let window =
+        if stands_alone { &[][..] } else { &before[before.len().saturating_sub(WINDOW)..] };
     decompress_into_with_dict(block, into, window).map_err(|_| corrupt())
 }
 

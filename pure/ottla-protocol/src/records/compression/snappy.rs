@@ -7,7 +7,7 @@
 
 use snap::raw::{Decoder, Encoder, decompress_len};
 
-use super::{Compression, up_to};
+use super::{CodecOutput, Compression};
 use crate::records::batch_error::BatchError;
 
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
@@ -33,16 +33,10 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, BatchError> {
     Ok(output)
 }
 
-/// Writes all blocks to the start of `output`, and returns the number of bytes.
-pub(super) fn decompress(
-    input: &[u8],
-    max_output: usize,
-    output: &mut Vec<u8>,
-) -> Result<usize, BatchError> {
+pub(super) fn decompress(input: &[u8], output: &mut CodecOutput<'_>) -> Result<(), BatchError> {
     if !input.starts_with(MAGIC) {
-        return raw(input, max_output, output, 0);
+        return raw(input, output);
     }
-    let mut done = 0;
     let mut rest = input.get(HEADER_SIZE..).ok_or_else(corrupt)?;
     // Too few bytes for a block's length are ignored, as in Java's reader.
     while rest.len() >= LENGTH_SIZE {
@@ -57,30 +51,25 @@ pub(super) fn decompress(
             return Err(corrupt());
         }
         let (block, after) = after.split_at(length as usize);
-        done = raw(block, max_output, output, done)?;
+        raw(block, output)?;
         rest = after;
     }
-    Ok(done)
+    Ok(())
 }
 
-/// Decompresses one raw block to `output` from `start` on, and returns its end there. Checks its announced length against the limit
-/// and against the highest possible ratio.
-fn raw(
-    block: &[u8],
-    max_output: usize,
-    output: &mut Vec<u8>,
-    start: usize,
-) -> Result<usize, BatchError> {
+/// Decompresses one raw block. Checks its announced length against the limits and against the highest possible ratio.
+fn raw(block: &[u8], output: &mut CodecOutput<'_>) -> Result<(), BatchError> {
     let length = decompress_len(block).map_err(|_| corrupt())?;
-    if length > max_output - start {
-        return Err(BatchError::TooLarge { max_output });
+    if length > output.left() {
+        return Err(output.too_large());
     }
     if length > block.len().saturating_mul(RATIO_MAX) {
         return Err(corrupt());
     }
-    let written = Decoder::new().decompress(block, &mut up_to(output, start + length)[start..]);
+    output.check_held(length)?;
+    let written = Decoder::new().decompress(block, output.block_room(length).1);
     match written {
-        Ok(n) if n == length => Ok(start + length),
+        Ok(n) if n == length => output.advance(length),
         _ => Err(corrupt()),
     }
 }

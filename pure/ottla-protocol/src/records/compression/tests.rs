@@ -3,13 +3,26 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{Compression, Unpacker, compress, decompress, repair_header_checksum};
+use super::{Compression, UnpackLimits, Unpacker, compress, decompress, repair_header_checksum};
 use crate::records::batch_error::BatchError;
 use crate::records::builder::{BatchBuilder, BatchOptions};
 use crate::records::header::BatchHeader;
 use crate::records::record::RecordIter;
 
 const LIMIT: usize = 8 << 20;
+
+/// The bytes of a producer's batch, joined from all parts.
+fn unpack(
+    unpacker: &mut Unpacker,
+    codec: Compression,
+    input: &[u8],
+    limit: usize,
+) -> Result<Bytes, BatchError> {
+    let limits = UnpackLimits { total_bytes: limit, held_bytes: limit };
+    let mut all = Vec::new();
+    unpacker.read(codec, input, limits, &mut |part, _| all.extend_from_slice(part))?;
+    Ok(all.into())
+}
 
 proptest! {
     #[test]
@@ -52,14 +65,50 @@ fn an_unpacker_that_is_used_again_gives_the_same_results() {
         let input: Vec<u8> = b"seven letters".iter().copied().cycle().take(length).collect();
         for codec in [Compression::Lz4, Compression::Zstd] {
             let packed = compress(codec, None, &input).expect("compresses");
-            let mut read =
-                |bytes: &[u8], limit| unpacker.read(codec, bytes, limit, |all| all == input);
+            let mut read = |bytes: &[u8], limit| {
+                unpack(&mut unpacker, codec, bytes, limit).map(|all| all == input)
+            };
             assert_eq!(read(&packed[..packed.len() - 5], LIMIT), Err(BatchError::Corrupt(codec)));
             assert_eq!(read(&packed, length), Ok(true));
             if let Some(max_output) = length.checked_sub(1) {
                 assert_eq!(read(&packed, max_output), Err(BatchError::TooLarge { max_output }));
             }
         }
+    }
+}
+
+/// Goal: the memory for a producer's batch does not grow with its decompressed size.
+#[test]
+fn a_large_batch_comes_in_parts_of_a_limited_size() {
+    let input = b"seven letters".repeat(1_500_000);
+    let limits = UnpackLimits { total_bytes: input.len(), held_bytes: LIMIT };
+    for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        let packed = compress(codec, None, &input).expect("compresses");
+        let mut rest = &input[..];
+        let mut take = |part: &[u8], is_whole: bool| {
+            assert!(part.len() < 8 << 20 && !is_whole, "{}", codec.name());
+            rest = rest.strip_prefix(part).expect("the parts are in order");
+        };
+        assert_eq!(Unpacker::default().read(codec, &packed, limits, &mut take), Ok(()));
+        assert!(rest.is_empty());
+    }
+}
+
+/// Goal: a producer cannot choose how much memory a codec takes.
+#[test]
+fn a_snappy_block_or_a_zstd_window_above_the_limit_for_memory_is_rejected() {
+    let input = vec![0; 2 << 20];
+    let snappy = snap::raw::Encoder::new().compress_vec(&input).expect("compresses");
+    // A window of 128 MiB, and 17 blocks that each repeat one byte 128 Ki times. The lowest bit marks the last block.
+    let head = [0x28, 0xb5, 0x2f, 0xfd, 0, 17 << 3];
+    let frame = [&head[..], &[2, 0, 0x10, 0].repeat(16), &[3, 0, 0x10, 0]].concat();
+    for (codec, packed) in [(Compression::Snappy, snappy), (Compression::Zstd, frame)] {
+        let read = |held_bytes| {
+            let limits = UnpackLimits { total_bytes: LIMIT, held_bytes };
+            Unpacker::default().read(codec, &packed, limits, &mut |_, _| {})
+        };
+        assert_eq!(read(1 << 20), Err(BatchError::TooLarge { max_output: 1 << 20 }));
+        assert_eq!(read(3 << 20), Ok(()));
     }
 }
 
@@ -186,7 +235,7 @@ fn frames_are_accepted_exactly_if_kafkas_consumer_reads_them() {
     let mut differing = Vec::new();
     for (codec, name, verdict, body) in java_frames() {
         let expected = if READ_BY_JAVA_ALONE.contains(&name) { "refuses" } else { verdict };
-        let unpacked = Unpacker::default().read(codec, &body, LIMIT, Bytes::copy_from_slice);
+        let unpacked = unpack(&mut Unpacker::default(), codec, &body, LIMIT);
         let read = match unpacked.clone().and_then(three_records) {
             Ok(()) => "reads",
             Err(_) => "refuses",
@@ -263,5 +312,5 @@ fn linked_lz4_blocks_can_be_unpacked() {
     frame.extend([0; 4]);
     let unpacked = decompress(Compression::Lz4, &frame, LIMIT).expect("decompresses");
     assert_eq!(unpacked, [first, second].concat());
-    assert!(Unpacker::default().read(Compression::Lz4, &frame, LIMIT, |_| ()).is_err());
+    assert!(unpack(&mut Unpacker::default(), Compression::Lz4, &frame, LIMIT).is_err());
 }

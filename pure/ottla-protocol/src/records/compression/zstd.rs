@@ -2,7 +2,7 @@
 
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 
-use super::{Compression, with_room};
+use super::{CodecOutput, Compression};
 use crate::records::batch_error::BatchError;
 
 /// Largest window of a frame, as a power of two: the format's own limit for decoders, and also Kafka's.
@@ -23,13 +23,11 @@ pub(super) fn compress(level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, Batc
 pub(super) struct ZstdContext(Option<DCtx<'static>>);
 
 impl ZstdContext {
-    /// Writes all frames to the start of `output`, and returns the number of bytes.
     pub(super) fn decompress(
         &mut self,
         input: &[u8],
-        max_output: usize,
-        output: &mut Vec<u8>,
-    ) -> Result<usize, BatchError> {
+        output: &mut CodecOutput<'_>,
+    ) -> Result<(), BatchError> {
         let corrupt = BatchError::Corrupt(Compression::Zstd);
         let context = self.0.get_or_insert_with(DCtx::create);
         let begun = context.reset(ResetDirective::SessionOnly);
@@ -37,24 +35,25 @@ impl ZstdContext {
             return Err(corrupt);
         }
         let mut from = InBuffer::around(input);
-        let mut done = 0;
         let mut begins_frame = true;
         loop {
             if begins_frame && has_large_window(&input[from.pos()..]) {
                 return Err(corrupt);
             }
-            let room = with_room(output, done, max_output);
-            let end = room.len();
-            let mut into = OutBuffer::around_pos(room, done);
+            let room = output.stream_room();
+            let room_bytes = room.len();
+            let mut into = OutBuffer::around_pos(room, 0);
             let Ok(wanted) = context.decompress_stream(&mut into, &mut from) else {
                 return Err(corrupt);
             };
-            done = into.pos();
+            let count = into.pos();
+            output.advance(count)?;
+            // The decoder allocates its whole window at once, but only the part that it has written takes memory.
+            output.check_held(context.sizeof().min(output.written()))?;
             begins_frame = wanted == 0;
             match from.pos() == input.len() {
-                _ if done > max_output => return Err(BatchError::TooLarge { max_output }),
-                true if begins_frame => return Ok(done),
-                true if done < end => return Err(corrupt),
+                true if begins_frame => return Ok(()),
+                true if count < room_bytes => return Err(corrupt),
                 _ => {}
             }
         }

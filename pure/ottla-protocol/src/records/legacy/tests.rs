@@ -7,7 +7,7 @@ use super::{is_legacy, messages, to_batch};
 use crate::records::batch_error::BatchError;
 use crate::records::batches::batches;
 use crate::records::builder::BatchOptions;
-use crate::records::compression::{Compression, Unpacker, compress};
+use crate::records::compression::{Compression, UnpackLimits, Unpacker, compress};
 use crate::records::crc::crc32;
 use crate::records::header::BATCH_HEADER_SIZE;
 use crate::records::record::records;
@@ -121,7 +121,9 @@ fn an_unusual_lz4_frame_is_replaced_by_the_conversion() {
         frame.extend(block);
     }
     frame.extend([0; 4]);
-    let check = |frame: &[u8]| Unpacker::default().read(Compression::Lz4, frame, 1 << 20, |_| ());
+    let limits = UnpackLimits { total_bytes: 1 << 20, held_bytes: 1 << 20 };
+    let check =
+        |frame: &[u8]| Unpacker::default().read(Compression::Lz4, frame, limits, &mut |_, _| {});
     assert!(check(&frame).is_err());
     let outer = message(1, Compression::Lz4.code(), 0, 5000, &(None, Some(frame)));
     let batch = to_batch(&outer.into(), BatchOptions::default(), 1 << 20).expect("converts");

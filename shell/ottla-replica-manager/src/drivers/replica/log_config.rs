@@ -4,7 +4,11 @@ use ottla_config::{BrokerConfig, CompressionType, TimestampType, TopicConfig};
 
 use ottla_log::config::{Cleanup, CompressionTarget, LogConfig, TierSettings, TimestampKind};
 
-pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
+pub(super) fn log_config(
+    topic: &TopicConfig,
+    broker: &BrokerConfig,
+    unpack_memory_bytes: usize,
+) -> LogConfig {
     // Sizes are positive: the configuration rejects others.
     let size = |bytes: i32| u32::try_from(bytes).unwrap_or(0);
     // The cleaner takes only complete segments, so a compacted log must begin new ones often enough.
@@ -28,6 +32,7 @@ pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfi
         min_insync_replicas: topic.min_insync_replicas,
         max_message_bytes: size(topic.max_message_bytes),
         max_decompressed_message_bytes: size(topic.max_decompressed_message_bytes),
+        unpack_memory_bytes,
         message_timestamp_type: match topic.message_timestamp_type {
             TimestampType::CreateTime => TimestampKind::CreateTime,
             TimestampType::LogAppendTime => TimestampKind::LogAppendTime,

@@ -77,7 +77,7 @@ impl<E: Env> ReplicaDriver<E> {
         let overrides = image.configs.topic(&topic.name);
         let broker = self.config.get();
         let config = broker.topic_config(overrides);
-        let mut log = log_config(&config, &broker);
+        let mut log = log_config(&config, &broker, self.unpack_memory_bytes);
         // Kafka's sample configuration sets `log.segment.bytes` to its default, so that value counts as not set.
         log.adapts_segment_bytes = !overrides.contains_key("segment.bytes")
             && log.segment_bytes == ottla_log::LogConfig::default().segment_bytes;
@@ -93,7 +93,7 @@ impl<E: Env> ReplicaDriver<E> {
         }
         TopicSettings {
             log: Arc::new(log),
-            validation: validation(&topic.name, &config),
+            validation: validation(&topic.name, &config, self.unpack_memory_bytes),
             throttled_leaders: config.leader_replication_throttled_replicas,
             throttled_followers: config.follower_replication_throttled_replicas,
         }

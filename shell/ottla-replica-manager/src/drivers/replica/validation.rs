@@ -8,7 +8,11 @@ use ottla_metadata::topic_name;
 use ottla_validation::{SchemaDemand, TopicValidation};
 
 /// `None` if the topic takes any record.
-pub(super) fn validation(name: &str, topic: &TopicConfig) -> Option<Arc<TopicValidation>> {
+pub(super) fn validation(
+    name: &str,
+    topic: &TopicConfig,
+    unpack_memory_bytes: usize,
+) -> Option<Arc<TopicValidation>> {
     // These topics are never validated. The schema registry could otherwise not write to its own topic.
     if name == topic_name::SCHEMAS || topic_name::is_internal(name) {
         return None;
@@ -35,6 +39,6 @@ pub(super) fn validation(name: &str, topic: &TopicConfig) -> Option<Arc<TopicVal
         context: context.to_owned(),
         decodes,
     }));
-    (!demands.is_empty())
-        .then(|| Arc::new(TopicValidation { demands, unpacked_bytes_max: UNPACKED_BYTES_MAX }))
+    let unpacked_bytes_max = unpack_memory_bytes.min(UNPACKED_BYTES_MAX);
+    (!demands.is_empty()).then(|| Arc::new(TopicValidation { demands, unpacked_bytes_max }))
 }
