@@ -172,3 +172,36 @@ fn a_lookup_by_time_checks_its_index_entry() {
         }
     }
 }
+
+/// Goal: a damaged length that leads exactly to a later batch makes no search skip the batch between them.
+#[test]
+fn a_lookup_by_time_skips_no_batch_after_a_damaged_length() {
+    const BATCH_BYTES: u64 = 512;
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async move {
+        let (dir, _) = DataDir::open(env, small(Path::new("/data"))).unwrap();
+        let indexed = LogConfig { index_interval_bytes: 100, ..config() };
+        let partition = dir.create_partition(&id("t", 1, 0), indexed).unwrap();
+        for offset in 0..12 {
+            let records = batch(&[&[7; 442]], 1000 + offset);
+            assert_eq!(records.len() as u64, BATCH_BYTES);
+            let appended = partition.append(records, &AppendOptions::client(0, 2000)).unwrap();
+            dir.wait_durable(appended.lsn).await.unwrap();
+        }
+        dir.close().await;
+    });
+    let segment = Path::new("/data/t-0/00000000000000000000.log");
+    for damaged in 1..5 {
+        let copy = sim.disk("n").after(&ottla_env::sim::LossPlan::kill());
+        // The length is in bytes 8 to 11 of a batch. This bit adds the size of one batch to it.
+        copy.flip_bit(segment, damaged * BATCH_BYTES + 10, 1).unwrap();
+        let (_sim, dir) = crate::damage::open(copy).unwrap();
+        let log = dir.partitions().pop().unwrap();
+        let next = damaged as i64 + 1;
+        // The search may also report the damage.
+        if let Ok(found) = log.offset_for_timestamp(1000 + next, 12) {
+            assert_eq!(found.map(|found| found.offset), Some(next));
+        }
+    }
+}
