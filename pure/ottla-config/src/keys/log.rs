@@ -37,7 +37,7 @@ keys! {
         /// How long compaction sleeps when there is nothing to do.
         cleaner_backoff_ms: i64 = "15000", at_least(0), "log.cleaner.backoff.ms",
             ClusterWide, Medium;
-        /// Memory that compaction may use for its maps of keys. A key takes 24 bytes.
+        /// Memory that compaction may use for its maps of keys, but at most a quarter of `ottla.memory.budget`. A key takes 24 bytes.
         cleaner_dedupe_buffer_size: i64 = "134217728", Check::Any,
             "log.cleaner.dedupe.buffer.size", ClusterWide, Medium;
         /// How full compaction's map of keys may get.
