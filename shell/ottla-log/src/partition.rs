@@ -101,7 +101,7 @@ pub trait ProgressListener: Send + Sync {
 pub enum ReadOutcome<E: Env> {
     /// The records, from memory.
     Hot(Slices),
-    /// The records are on disk: call [`ColdRead::run`] through `Env::run_blocking`.
+    /// The records are on disk: call [`ColdRead::run`] where it may block, for a client through [`ColdRead::run_on_pool`].
     Cold(ColdRead<E>),
 }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_env::Env;
+use ottla_env::{Env, ReadQueue};
 use ottla_log::index::AbortedTransaction;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_fetch_response::AcquiredRecords;
@@ -177,18 +177,21 @@ impl<E: Env> LedQueue<E> {
         let partition = Arc::clone(&self.partition);
         let mut reads =
             QueueReads { partition, reading, upper, hides_aborted, offset_bytes: *offset_bytes };
-        let mut end = reads.run(false)?;
+        let mut end = reads.run(None)?;
         loop {
             *offset_bytes = reads.offset_bytes;
             match end {
                 ReadsEnd::Complete => return Ok(QueueRead::Complete(reads.reading)),
                 ReadsEnd::LogChanged => return Ok(QueueRead::LogChanged),
-                ReadsEnd::NeedsDisk => {
-                    // Do all remaining reads in one blocking call: scattered records need many, and a thread switch may cost more
-                    // than a read.
-                    let rest =
-                        self.env.run_blocking(move || reads.run(true).map(|end| (reads, end)));
-                    (reads, end) = rest.await.map_err(|_| ErrorCode::KafkaStorageError)??;
+                ReadsEnd::NeedsPool(pool) => {
+                    // One call does all remaining reads that suit its pool: scattered records need many, and a thread switch may
+                    // cost more than a read.
+                    let work = move || reads.run(Some(pool)).map(|end| (reads, end));
+                    let rest = match pool {
+                        ReadPool::General => self.env.run_blocking(work).await,
+                        ReadPool::Disk(queue) => self.env.run_disk_read(queue, work).await,
+                    };
+                    (reads, end) = rest.map_err(|_| ErrorCode::KafkaStorageError)??;
                 }
                 ReadsEnd::NeedsTier(TierDelay::Queued(wait) | TierDelay::Loading(wait)) => {
                     if !waits_for_tier && reads.reading.is_empty() {
@@ -197,7 +200,7 @@ impl<E: Env> LedQueue<E> {
                     if self.env.timeout(TIER_WAIT_MAX, wait.ended()).await.is_err() {
                         return Ok(QueueRead::AwaitsTier);
                     }
-                    end = reads.run(false)?;
+                    end = reads.run(None)?;
                 }
                 ReadsEnd::NeedsTier(_) => return Ok(QueueRead::AwaitsTier),
             }
@@ -246,13 +249,23 @@ struct QueueReads<E: Env> {
 
 enum ReadsEnd {
     Complete,
-    NeedsDisk,
+    NeedsPool(ReadPool),
     NeedsTier(TierDelay),
     LogChanged,
 }
 
+/// The threads for a cold read, as [`ColdRead::run_on_pool`] chooses them. They are ordered from quick reads to slow ones, and each
+/// may also do the reads of those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ReadPool {
+    /// It opens files, and reads from the page cache.
+    General,
+    Disk(ReadQueue),
+}
+
 impl<E: Env> QueueReads<E> {
-    fn run(&mut self, may_block: bool) -> Result<ReadsEnd, ErrorCode> {
+    /// `pool` is where this call runs. It is `None` on a thread that may not block.
+    fn run(&mut self, pool: Option<ReadPool>) -> Result<ReadsEnd, ErrorCode> {
         let Self { partition, reading, upper, hides_aborted, offset_bytes } = self;
         let log = &partition.log;
         while let Some((Range { start, end }, bytes_left)) = reading.next_read() {
@@ -277,8 +290,16 @@ impl<E: Env> QueueReads<E> {
             }
             let read = match log.read(start, &options) {
                 Ok(ReadOutcome::Hot(slices)) => Ok(slices),
-                Ok(ReadOutcome::Cold(cold)) if may_block => cold.run(),
-                Ok(ReadOutcome::Cold(_)) => return Ok(ReadsEnd::NeedsDisk),
+                Ok(ReadOutcome::Cold(cold)) => {
+                    let Some(pool) = pool else {
+                        return Ok(ReadsEnd::NeedsPool(ReadPool::General));
+                    };
+                    let needed = cold.disk_queue().map_or(ReadPool::General, ReadPool::Disk);
+                    if needed > pool {
+                        return Ok(ReadsEnd::NeedsPool(needed));
+                    }
+                    cold.run()
+                }
                 Err(error) => Err(error),
             };
             let confirmed = read.and_then(|slices| {

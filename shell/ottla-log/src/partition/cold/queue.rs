@@ -29,8 +29,9 @@ impl<E: Env> ColdRead<E> {
         }
     }
 
-    /// `None` if the read needs no disk, or will fail at once. This may open files, but waits for none of their bytes.
-    pub(super) fn disk_queue(&self) -> Option<ReadQueue> {
+    /// The queue in which this read waits for the disk. `None` if it needs no disk, or will fail at once. This may open files, so
+    /// it is only for callers that may block, but it waits for none of their bytes.
+    pub fn disk_queue(&self) -> Option<ReadQueue> {
         let view = self.partition.view(self.from).ok()??;
         let file = self.partition.open_file(&view, SegmentFileKind::Log).ok()?;
         let size = view.record.size;
