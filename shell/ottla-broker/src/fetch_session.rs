@@ -36,9 +36,9 @@ const UNREADABLE_MAX: usize = 100;
 /// The id that means no session.
 pub(crate) const NO_SESSION: i32 = 0;
 /// The epoch in a request that closes its session or wants none.
-const FINAL_EPOCH: i32 = -1;
+pub(crate) const FINAL_EPOCH: i32 = -1;
 /// The epoch in a request for a new session.
-const INITIAL_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 
 /// Identifies a partition: by topic name before v13, by topic id since then.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

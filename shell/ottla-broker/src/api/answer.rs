@@ -54,8 +54,6 @@ pub(crate) enum RequestError {
     UnknownApi(i16),
     /// The version is outside the advertised range.
     UnsupportedVersion { key: ApiKey, version: i16 },
-    /// A fetch names far more partitions than the cluster has.
-    TooManyPartitions { named: usize, limit: usize },
     /// A Produce request with acks=0 failed. Such requests have no response that could report the error.
     Unacknowledged(&'static str),
     /// The response cannot be encoded in the request's version. This is a bug in Ottla.
@@ -73,10 +71,6 @@ impl std::fmt::Display for RequestError {
             RequestError::UnsupportedVersion { key, version } => {
                 write!(f, "{} version {version} is not supported", key.name())
             }
-            RequestError::TooManyPartitions { named, limit } => write!(
-                f,
-                "a fetch names {named} partitions, and the limit in this cluster is {limit}; fetch only partitions that exist"
-            ),
             RequestError::Unacknowledged(error) => {
                 write!(f, "produce with acks=0 failed: {error}")
             }

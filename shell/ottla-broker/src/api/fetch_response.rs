@@ -76,6 +76,14 @@ impl<F> std::fmt::Debug for FetchedPartition<F> {
     }
 }
 
+/// Partitions of one topic that do not exist, or that the client may not read.
+pub(crate) struct FailedPartitions {
+    /// Names the topic. Its index has no meaning.
+    pub(crate) key: CachedPartitionKey,
+    pub(crate) error: ErrorCode,
+    pub(crate) indexes: Vec<i32>,
+}
+
 /// The end of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DivergingEpoch {
@@ -123,14 +131,15 @@ impl<F: File> FetchedPartition<F> {
 }
 
 /// Encodes a response with the partitions in the order of `fetched`. Adjacent partitions of a topic share one topic entry.
-/// `leaders` are the addresses of the leaders that the partitions name.
+/// `leaders` are the addresses of the leaders that the partitions name. The `failed` partitions come last.
 pub(crate) fn encode<F: File>(
     context: &RequestContext,
     error: Option<ErrorCode>,
     session_id: i32,
     content: (Vec<FetchedPartition<F>>, Vec<NodeAddress>),
+    failed: &[FailedPartitions],
 ) -> Result<PartedAnswer<F>, EncodeError> {
-    encode_with(context, 0, error, session_id, content)
+    encode_with(context, 0, error, session_id, content, failed)
 }
 
 /// Encodes a response without partitions and with a throttle time, which tells the client that the records come later. A quota may
@@ -139,7 +148,7 @@ pub(crate) fn encode_throttled<F: File>(
     context: &RequestContext,
     session_id: i32,
 ) -> Result<PartedAnswer<F>, EncodeError> {
-    encode_with(context, 1, None, session_id, (Vec::new(), Vec::new()))
+    encode_with(context, 1, None, session_id, (Vec::new(), Vec::new()), &[])
 }
 
 fn encode_with<F: File>(
@@ -148,6 +157,7 @@ fn encode_with<F: File>(
     error: Option<ErrorCode>,
     session_id: i32,
     (fetched, leaders): (Vec<FetchedPartition<F>>, Vec<NodeAddress>),
+    failed: &[FailedPartitions],
 ) -> Result<PartedAnswer<F>, EncodeError> {
     let version = context.version;
     let flexible = version >= FLEXIBLE;
@@ -167,9 +177,13 @@ fn encode_with<F: File>(
     let same_topic = |a: &FetchedPartition<F>, b: &FetchedPartition<F>| {
         a.topic_id == b.topic_id && a.topic == b.topic
     };
-    e.length("FetchResponse.Responses", fetched.chunk_by(same_topic).count(), flexible)?;
+    let topics = fetched.chunk_by(same_topic).count() + failed.len();
+    e.length("FetchResponse.Responses", topics, flexible)?;
     for topic in fetched.chunk_by(same_topic) {
         writer.topic(topic)?;
+    }
+    for topic in failed {
+        writer.failed_topic(topic)?;
     }
     writer.end(&leaders)?;
     Ok(writer.finish())
@@ -186,18 +200,41 @@ struct FetchResponseWriter<F> {
 
 impl<F: File> FetchResponseWriter<F> {
     fn topic(&mut self, partitions: &[FetchedPartition<F>]) -> Result<(), EncodeError> {
-        let e = &mut self.encoder;
-        let flexible = self.flexible;
-        if self.version >= 13 {
-            e.put_uuid(partitions[0].topic_id);
-        } else {
-            e.string("FetchResponse.Topic", partitions[0].topic.as_bytes(), flexible)?;
-        }
-        e.length("FetchResponse.Partitions", partitions.len(), flexible)?;
+        self.begin_topic(&partitions[0], partitions.len())?;
         for partition in partitions {
             self.partition(partition)?;
         }
-        no_tags(&mut self.encoder, flexible);
+        no_tags(&mut self.encoder, self.flexible);
+        Ok(())
+    }
+
+    fn failed_topic(&mut self, failed: &FailedPartitions) -> Result<(), EncodeError> {
+        let mut fetched = FetchedPartition::<F> {
+            error: Some(failed.error),
+            aborted: Some(Vec::new()),
+            ..FetchedPartition::empty(&failed.key)
+        };
+        self.begin_topic(&fetched, failed.indexes.len())?;
+        for index in &failed.indexes {
+            fetched.partition = *index;
+            self.partition(&fetched)?;
+        }
+        no_tags(&mut self.encoder, self.flexible);
+        Ok(())
+    }
+
+    fn begin_topic(
+        &mut self,
+        first: &FetchedPartition<F>,
+        count: usize,
+    ) -> Result<(), EncodeError> {
+        let e = &mut self.encoder;
+        if self.version >= 13 {
+            e.put_uuid(first.topic_id);
+        } else {
+            e.string("FetchResponse.Topic", first.topic.as_bytes(), self.flexible)?;
+        }
+        e.length("FetchResponse.Partitions", count, self.flexible)?;
         Ok(())
     }
 

@@ -485,24 +485,31 @@ fn a_session_of_unknown_partitions_is_not_kept() {
     });
 }
 
-/// Goal: the memory of a fetch follows the partitions that exist, however many the request names.
+/// Goal: a client whose many topics were deleted at once gets their errors, and the records of its other partitions.
 #[test]
-fn a_fetch_of_far_more_partitions_than_exist_is_rejected() {
+fn a_fetch_of_far_more_partitions_than_exist_gets_errors_and_records() {
     on_sim(async |place: Place<SimEnv>| {
         let node = place.start(&[]).await;
         node.create_topic("t", &[]).await;
         let mut client = node.connect().await;
-        let naming = |count| {
-            let mut wide = request("t", 0);
-            let first = wide.topics[0].partitions[0].clone();
-            let partitions =
-                (0..count).map(|partition| FetchPartition { partition, ..first.clone() });
-            wide.topics[0].partitions = partitions.collect();
-            wide
-        };
-        assert_eq!(client.call(12, &naming(10_001)).await.responses[0].partitions.len(), 10_001);
-        client.post(12, &naming(10_002)).await;
-        assert!(client.is_closed().await);
+        client.call(9, &produce_request("t", batch(BatchOptions::default(), &["v"]))).await;
+        let known = FetchRequest { session_epoch: 0, ..request("t", 0) };
+        let first = &known.topics[0].partitions[0];
+        let mut wide = known.clone();
+        let partitions = (0..20_000).map(|partition| FetchPartition { partition, ..first.clone() });
+        wide.topics[0].partitions = partitions.collect();
+
+        let answer = client.call(12, &wide).await;
+        assert_eq!((answer.error_code, answer.session_id), (0, 0));
+        let all = Vec::from_iter(answer.responses.iter().flat_map(|topic| &topic.partitions));
+        assert_eq!(values(all[0].records.as_ref().unwrap()), ["v"]);
+        let unknown = ErrorCode::UnknownTopicOrPartition.code();
+        let errors = all[1..].iter().map(|one| (one.partition_index, one.error_code));
+        assert!(errors.eq((1..20_000).map(|index| (index, unknown))));
+
+        let session_id = client.call(12, &known).await.session_id;
+        let grown = client.call(12, &FetchRequest { session_id, session_epoch: 1, ..wide }).await;
+        assert_eq!(grown.error_code, ErrorCode::FetchSessionIdNotFound.code());
         node.broker.shutdown().await;
     });
 }

@@ -192,7 +192,7 @@ proptest! {
         let context = context(version);
         let expected =
             answer::encode(ApiKey::Fetch, &context, &generated(error, session_id, &fetched, &leaders)).unwrap();
-        let written = encode(&context, error, session_id, (fetched, leaders)).unwrap();
+        let written = encode(&context, error, session_id, (fetched, leaders), &[]).unwrap();
         prop_assert_eq!(written.length, expected.length);
         let parts = written.parts.iter().flat_map(|part| match part {
             ResponsePart::Bytes(bytes) => bytes.to_vec(),

@@ -55,6 +55,7 @@ mod parked;
 mod pass;
 mod quota;
 mod request;
+mod surplus;
 mod throttle;
 mod tiered;
 
@@ -73,11 +74,10 @@ pub(crate) async fn serve<E: Env>(
     phase: &mut PhaseWatch,
     mut throttle: Option<&mut RequestThrottle>,
 ) -> Result<PartedAnswer<FileOf<E>>, RequestError> {
-    let request: FetchRequest = body::read(body.clone(), context.version)?;
+    let mut request: FetchRequest = body::read(body.clone(), context.version)?;
     if context.is_controller {
         return metadata_log(node, context, &request, phase).await;
     }
-    request::check_size(&request, node.metadata.image().topics.partition_count())?;
     let now = node.env.now();
     // Read the offset before the ACLs, so that no idle mark rests on older ones.
     let metadata_offset = node.metadata.image().next_offset;
@@ -90,6 +90,7 @@ pub(crate) async fn serve<E: Env>(
     if let Some(throttle) = &mut throttle {
         quota::limit(throttle, &mut params);
     }
+    let failed = surplus::take(node, &params, &mut request);
     let limits = FetchWait::of(&request, params.max_bytes, now);
     let fetch_context =
         node.sessions.new_context(request::session_request(request, context.version), now);
@@ -97,7 +98,7 @@ pub(crate) async fn serve<E: Env>(
         Ok(fetch_context) => fetch_context,
         Err(error) => {
             let empty = (Vec::new(), Vec::new());
-            return Ok(fetch_response::encode(context, Some(error), NO_SESSION, empty)?);
+            return Ok(fetch_response::encode(context, Some(error), NO_SESSION, empty, &[])?);
         }
     };
     if let FetchContext::Incremental(lease) = &mut fetch_context {
@@ -113,7 +114,7 @@ pub(crate) async fn serve<E: Env>(
         };
         lease.expire_idle_marks(start, age_max);
     }
-    let parked = ParkedFetch::new(body, context.version);
+    let parked = ParkedFetch::new(failed.is_empty().then_some(body), context.version);
     let mut pass =
         read_until_enough(node, &params, &limits, &mut fetch_context, parked, phase).await;
     // One follower carries the records of all producers, so an equal share of the time would let it fall behind.
@@ -156,7 +157,7 @@ pub(crate) async fn serve<E: Env>(
     };
     measure::count(node, context, &params, &pass.fetched);
     let leaders = leaders::nodes(node, context, &pass.fetched);
-    Ok(fetch_response::encode(context, None, session_id, (pass.fetched, leaders))?)
+    Ok(fetch_response::encode(context, None, session_id, (pass.fetched, leaders), &failed)?)
 }
 
 /// Serves a request on a controller listener, where the only log is the metadata log (KIP-595).

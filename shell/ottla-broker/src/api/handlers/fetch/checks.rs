@@ -205,7 +205,10 @@ fn nearer_replica<E: Env>(
 }
 
 /// Checked for each response, because a fetch session outlives changes of the ACLs.
-fn check_access(params: &FetchParams, key: &CachedPartitionKey) -> Result<(), ErrorCode> {
+pub(super) fn check_access(
+    params: &FetchParams,
+    key: &CachedPartitionKey,
+) -> Result<(), ErrorCode> {
     let Some(access) = &params.access else { return Ok(()) };
     match params.client {
         FetchingClient::Follower { .. } => access.check_cluster(),

@@ -14,14 +14,15 @@ use crate::fetch_session::{CachedPartitions, FetchContext};
 use crate::memory_account::{MemoryAccount, MemoryCharge};
 
 pub(super) struct ParkedFetch {
-    body: Bytes,
+    /// `None` if partitions were removed from the request, because decoding it again would bring them back.
+    body: Option<Bytes>,
     version: i16,
     charge: Option<MemoryCharge>,
     has_dropped_partitions: bool,
 }
 
 impl ParkedFetch {
-    pub(super) fn new(body: Bytes, version: i16) -> ParkedFetch {
+    pub(super) fn new(body: Option<Bytes>, version: i16) -> ParkedFetch {
         ParkedFetch { body, version, charge: None, has_dropped_partitions: false }
     }
 
@@ -38,7 +39,7 @@ impl ParkedFetch {
             return;
         }
         self.charge = account.try_charge_optional(count * PARTITION_BYTES);
-        if self.charge.is_none() {
+        if self.charge.is_none() && self.body.is_some() {
             *fetch_context.partitions() = CachedPartitions::new();
             pass.fetched = Vec::new();
             self.has_dropped_partitions = true;
@@ -46,9 +47,10 @@ impl ParkedFetch {
     }
 
     pub(super) fn resume(&mut self, fetch_context: &mut FetchContext) {
-        if std::mem::take(&mut self.has_dropped_partitions) {
-            let request =
-                body::read(self.body.clone(), self.version).expect("it was decoded before");
+        if std::mem::take(&mut self.has_dropped_partitions)
+            && let Some(bytes) = &self.body
+        {
+            let request = body::read(bytes.clone(), self.version).expect("it was decoded before");
             *fetch_context.partitions() = session_request(request, self.version).added;
         }
     }

@@ -4,24 +4,12 @@ use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::FetchPartition;
 use ottla_replica_manager::gap_field;
 
-use crate::api::answer::RequestError;
 use crate::fetch_session::{CachedPartition, CachedPartitionKey, CachedPartitions, SessionRequest};
 
 /// First version that names topics by id.
 pub(super) const BY_ID: i16 = 13;
 /// First version in which consumers may read from followers (KIP-392).
 pub(super) const FROM_FOLLOWERS: i16 = 11;
-
-/// A fetch may name this many partitions more than the cluster has, because topics are created and deleted while a client runs.
-const SURPLUS_PARTITIONS_MAX: usize = 10_000;
-
-/// Rejects a request that names far more partitions than the `existing` ones. The state and the result of each partition take forty
-/// times its bytes in the request, and the memory budget counts them only while the fetch waits.
-pub(super) fn check_size(request: &FetchRequest, existing: usize) -> Result<(), RequestError> {
-    let named = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let limit = existing + SURPLUS_PARTITIONS_MAX;
-    if named > limit { Err(RequestError::TooManyPartitions { named, limit }) } else { Ok(()) }
-}
 
 /// Copies the names of added topics, because a slice of the request would keep the whole request in memory.
 pub(super) fn session_request(request: FetchRequest, version: i16) -> SessionRequest {
