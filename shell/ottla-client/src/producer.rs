@@ -177,7 +177,7 @@ struct PendingRecord {
     timestamp: i64,
     result_sender: oneshot::Sender<Result<DeliveredAt>>,
     /// The record's share of the buffer, released on drop.
-    _memory: OwnedSemaphorePermit,
+    memory: OwnedSemaphorePermit,
 }
 
 /// Sends records to one cluster.
@@ -305,7 +305,7 @@ impl<E: Env> Producer<E> {
         let (result_sender, result) = oneshot::channel();
         let timestamp = record.timestamp.unwrap_or_else(|| env.wall_ms());
         let chosen = self.explicit_partition(&record, partitions)?;
-        let pending = PendingRecord { record, timestamp, result_sender, _memory: memory };
+        let pending = PendingRecord { record, timestamp, result_sender, memory };
         let next = |last| {
             topic.map_or(0, |topic| sticky::another_partition(topic, last, env.random_u64()))
         };

@@ -53,7 +53,8 @@ impl Default for BatchOptions {
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     options: BatchOptions,
-    records: Vec<u8>,
+    /// Room for the header, and then the records.
+    buffer: Vec<u8>,
     count: i32,
     last_offset: i64,
     base_timestamp: Option<i64>,
@@ -62,16 +63,16 @@ pub struct BatchBuilder {
 
 impl BatchBuilder {
     pub fn new(options: BatchOptions) -> Self {
+        Self::with_capacity(options, 0)
+    }
+
+    /// A builder with memory for `records_bytes` of encoded records.
+    pub fn with_capacity(options: BatchOptions, records_bytes: usize) -> Self {
         let last_offset = options.base_offset - 1;
         let base_timestamp = options.delete_horizon_ms;
-        Self {
-            options,
-            records: Vec::new(),
-            count: 0,
-            last_offset,
-            base_timestamp,
-            max_timestamp: -1,
-        }
+        let mut buffer = Vec::with_capacity(BATCH_HEADER_SIZE + records_bytes);
+        buffer.resize(BATCH_HEADER_SIZE, 0);
+        Self { options, buffer, count: 0, last_offset, base_timestamp, max_timestamp: -1 }
     }
 
     /// Adds a record at the next offset.
@@ -114,7 +115,7 @@ impl BatchBuilder {
             + slice_size(value)
             + varint_size(headers.len() as i32)
             + headers_size;
-        let out = &mut self.records;
+        let out = &mut self.buffer;
         out.reserve(size + 5);
         put_varint(out, size as i32);
         out.push(0);
@@ -152,22 +153,24 @@ impl BatchBuilder {
 
     /// Size of the batch in bytes without compression. The built batch is never larger.
     pub fn estimated_size(&self) -> usize {
-        BATCH_HEADER_SIZE + self.records.len()
+        self.buffer.len()
     }
 
     /// Returns the finished batch with its CRC.
-    pub fn build(self) -> Bytes {
+    pub fn build(mut self) -> Bytes {
+        let mut batch = std::mem::take(&mut self.buffer);
         // If the codec fails, the records are stored uncompressed.
         let packed = match self.options.compression {
             Compression::None => None,
-            codec => compress(codec, self.options.level, &self.records).ok(),
+            codec => compress(codec, self.options.level, &batch[BATCH_HEADER_SIZE..]).ok(),
         };
         let codec = if packed.is_some() { self.options.compression } else { Compression::None };
-        let body = packed.as_deref().unwrap_or(&self.records);
-        let header = self.header(codec, body.len());
-        let mut batch = Vec::with_capacity(BATCH_HEADER_SIZE + body.len());
-        batch.extend_from_slice(&header.to_bytes());
-        batch.extend_from_slice(body);
+        if let Some(packed) = packed {
+            batch = [&batch[..BATCH_HEADER_SIZE], &packed[..]].concat();
+        }
+        batch.shrink_to_fit();
+        let header = self.header(codec, batch.len() - BATCH_HEADER_SIZE);
+        batch[..BATCH_HEADER_SIZE].copy_from_slice(&header.to_bytes());
         let crc = crc32c(&batch[ATTRIBUTES_AT..]);
         batch[17..21].copy_from_slice(&crc.to_be_bytes());
         Bytes::from(batch)

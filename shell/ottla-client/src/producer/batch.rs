@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_env::MonoTime;
 use ottla_protocol::records::{BatchBuilder, BatchOptions, NO_PRODUCER_ID};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Delivered, PendingRecord};
 use crate::error::Error;
@@ -88,7 +89,7 @@ impl ProducerBatch {
         let base_sequence = self.sequence.unwrap_or(-1);
         let options =
             BatchOptions { producer_id, producer_epoch, base_sequence, ..options.clone() };
-        let mut builder = BatchBuilder::new(options);
+        let mut builder = BatchBuilder::with_capacity(options, self.size);
         for pending in &self.records {
             let record = &pending.record;
             let headers: Vec<(&str, Option<&[u8]>)> =
@@ -121,14 +122,21 @@ impl ProducerBatch {
         append_time: i64,
         now: MonoTime,
     ) {
+        // The buffer gets the memory back in one step, because each step takes a lock for which `send` competes.
+        let mut freed: Option<OwnedSemaphorePermit> = None;
         for (index, pending) in (0..).zip(self.records) {
+            let PendingRecord { record, timestamp, result_sender, memory } = pending;
+            match &mut freed {
+                Some(freed) => freed.merge(memory),
+                None => freed = Some(memory),
+            }
             let delivered = Delivered {
-                topic: partition.topic.clone(),
+                topic: record.topic,
                 partition: partition.partition,
                 offset: if base_offset < 0 { -1 } else { base_offset + index },
-                timestamp: if append_time >= 0 { append_time } else { pending.timestamp },
+                timestamp: if append_time >= 0 { append_time } else { timestamp },
             };
-            let _ = pending.result_sender.send(Ok((delivered, now)));
+            let _ = result_sender.send(Ok((delivered, now)));
         }
     }
 

@@ -19,9 +19,8 @@ pub(super) fn batch(
 ) -> Bytes {
     // Kafka's coordinator uses sequence 0, also if there is no producer id.
     let mut options = BatchOptions { base_sequence: 0, ..Default::default() };
-    if compression != Compression::None
-        && records.iter().map(size_max).sum::<usize>() <= COMPRESSED_INPUT_MAX
-    {
+    let records_bytes = records.iter().map(size_max).sum();
+    if records_bytes <= COMPRESSED_INPUT_MAX {
         options.compression = compression;
     }
     if let Some(producer) = producer {
@@ -29,7 +28,7 @@ pub(super) fn batch(
         options.producer_epoch = producer.epoch;
         options.transactional = true;
     }
-    let mut builder = BatchBuilder::new(options);
+    let mut builder = BatchBuilder::with_capacity(options, records_bytes);
     for record in records {
         builder.push(timestamp_ms, Some(&record.key), record.value.as_deref(), &[]);
     }

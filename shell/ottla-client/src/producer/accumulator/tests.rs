@@ -70,7 +70,7 @@ fn pending(
     let (result_sender, result) = oneshot::channel();
     let record = ProducerRecord::new("t", number.to_string());
     let permit = memory.clone().try_acquire_owned().unwrap();
-    (PendingRecord { record, timestamp: 0, result_sender, _memory: permit }, result)
+    (PendingRecord { record, timestamp: 0, result_sender, memory: permit }, result)
 }
 
 fn partition() -> TopicPartition {
