@@ -74,6 +74,9 @@ const PUBLIC: [&str; 12] = [
 
 /// The text with `[hidden]` for the user, the password and the query of each URL in it.
 pub fn without_url_secrets(text: &str) -> String {
+    if !text.contains(':') {
+        return text.to_owned();
+    }
     let hidden = |word: &str| {
         let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
         // People do not escape `/`, `?` and `@` in their passwords, so take everything before the last `@` as user and password.

@@ -70,8 +70,19 @@ pub fn keys(scope: Scope) -> &'static [&'static KeyDef] {
 
 /// Definition of a key.
 pub fn find(scope: Scope, name: &str) -> Option<&'static KeyDef> {
-    let rows = keys(scope);
-    rows.binary_search_by(|row| row.name.cmp(name)).ok().map(|at| rows[at])
+    // Most steps of a search in this order compare only numbers. A description of a topic makes hundreds of searches.
+    type SearchKey = (u8, usize, &'static str);
+    static INDEX: LazyLock<Vec<(SearchKey, &'static KeyDef)>> = LazyLock::new(|| {
+        let mut index = Vec::new();
+        for scope in [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics] {
+            let rows = keys(scope).iter();
+            index.extend(rows.map(|row| ((scope as u8, row.name.len(), row.name), *row)));
+        }
+        index.sort_unstable_by_key(|(key, _)| *key);
+        index
+    });
+    let found = INDEX.binary_search_by(|(key, _)| (*key).cmp(&(scope as u8, name.len(), name)));
+    found.ok().map(|at| INDEX[at].1)
 }
 
 /// Definition of a broker key. The key may have a prefix for one listener (`listener.name.<listener>.<key>`), and for

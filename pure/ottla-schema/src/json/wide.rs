@@ -18,7 +18,8 @@ pub(super) fn parse(json: &[u8]) -> serde_json::Result<Value> {
         || json.contains(&b'\\') && json.array_windows().any(|bytes| bytes == b"\\u003");
     match str::from_utf8(json) {
         Ok(text) if is_suspect => Ok(value_of(JsonText::parse(text)?)),
-        _ => serde_json::from_slice(json),
+        Ok(text) => serde_json::from_str(text),
+        Err(_) => serde_json::from_slice(json),
     }
 }
 
