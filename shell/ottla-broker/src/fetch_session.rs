@@ -26,8 +26,8 @@ pub(crate) use left_out::{LeftOut, LeftOutPartitions};
 /// A session that was used within this time is not evicted from a full cache. Kafka's
 /// `min.incremental.fetch.session.eviction.ms`.
 const KEPT_MIN: Duration = Duration::from_secs(120);
-/// Limit for the memory of all sessions of a node. It has room for about 400,000 partitions.
-const SESSIONS_BYTES_MAX: usize = 128 << 20;
+/// All sessions of a node may have this much memory, also if its budget is small. It has room for about 400,000 partitions.
+const SESSIONS_BYTES_MIN: usize = 128 << 20;
 /// Memory of one partition in a session, without its topic's name: the entry, its hash and its index.
 const ENTRY_BYTES: usize = size_of::<(CachedPartitionKey, CachedPartition, [usize; 3])>();
 /// A session may have this many partitions that its client cannot read, or as many as it has readable ones if that is more. Some
@@ -297,12 +297,13 @@ struct SessionSlot {
 }
 
 impl FetchSessions {
-    pub(crate) fn new(capacity: usize) -> Arc<FetchSessions> {
+    /// At most `capacity` sessions, which together take at most `memory_bytes` or [`SESSIONS_BYTES_MIN`].
+    pub(crate) fn new(capacity: usize, memory_bytes: usize) -> Arc<FetchSessions> {
         Arc::new(FetchSessions {
             slots: Mutex::new(SessionSlots {
                 capacity,
                 bytes: 0,
-                bytes_max: SESSIONS_BYTES_MAX,
+                bytes_max: memory_bytes.max(SESSIONS_BYTES_MIN),
                 evictions: 0,
                 by_id: HashMap::new(),
             }),

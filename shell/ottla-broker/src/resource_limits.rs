@@ -36,7 +36,7 @@ const CONTROLLER_MIN: u64 = 256;
 /// The limits of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ResourceLimits {
-    /// Memory for requests that are being received, in bytes. Waiting requests, unsent responses and the log cleaner each get as
+    /// Memory for requests that are being received, in bytes. Waiting requests, unsent responses, fetch sessions and the log cleaner each get as
     /// much.
     pub(crate) requests: usize,
     /// Memory for the staging buffers of all data directories, in bytes.

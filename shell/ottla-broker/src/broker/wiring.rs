@@ -46,7 +46,7 @@ pub(super) async fn create_parts<E: Env>(
     limits: &ResourceLimits,
 ) -> Result<Arc<Node<E>>, StartError> {
     let slots = config.get().listener.max_incremental_fetch_session_cache_slots;
-    let sessions = FetchSessions::new(usize::try_from(slots).unwrap_or(0));
+    let sessions = FetchSessions::new(usize::try_from(slots).unwrap_or(0), limits.requests);
     let disks_ignore_case =
         data_dirs.iter().any(|dir| env.disk().ignores_case(&dir.path().join("meta.properties")));
     let identity = NodeIdentity::new(&env, data_dirs.main(), disks_ignore_case);

@@ -59,7 +59,7 @@ fn create_for(sessions: &Arc<FetchSessions>, size: i32, is_follower: bool, now: 
 /// Goal: a session accepts only the next epoch. A request with a wrong one does not change it.
 #[test]
 fn epochs_must_be_consecutive() {
-    let sessions = FetchSessions::new(10);
+    let sessions = FetchSessions::new(10, 0);
     let id = create(&sessions, 3, START);
     for epoch in 1..4 {
         let Ok(FetchContext::Incremental(lease)) = sessions.new_context(request(id, epoch), START)
@@ -82,7 +82,7 @@ fn epochs_must_be_consecutive() {
 /// Goal: partitions can be added and removed, and a session without partitions is closed.
 #[test]
 fn partitions_can_be_added_and_removed() {
-    let sessions = FetchSessions::new(10);
+    let sessions = FetchSessions::new(10, 0);
     let id = create(&sessions, 2, START);
     let change = SessionRequest {
         added: cached_partitions(1..4),
@@ -138,7 +138,7 @@ fn end_idle(mut lease: SessionLease, replicas: &[Arc<PartitionWatchers>]) {
 
 /// A session whose first incremental fetch has found all its partitions idle.
 fn idle_session(size: i32) -> (Arc<FetchSessions>, i32, Vec<Arc<PartitionWatchers>>) {
-    let sessions = FetchSessions::new(10);
+    let sessions = FetchSessions::new(10, 0);
     let id = create(&sessions, size, START);
     let replicas = Vec::from_iter((0..size).map(|_| Arc::<PartitionWatchers>::default()));
     end_idle(begin(&sessions, request(id, 1), FIRST_FETCH), &replicas);
@@ -196,7 +196,7 @@ fn a_fetch_visits_only_the_partitions_that_have_changed() {
 /// Goal: the order of reading rotates, and no partition loses its turn when others are removed or added.
 #[test]
 fn partitions_keep_their_turn() {
-    let sessions = FetchSessions::new(10);
+    let sessions = FetchSessions::new(10, 0);
     let id = create(&sessions, 5, START);
     let mut lease = begin(&sessions, request(id, 1), FIRST_FETCH);
     lease.active.set_start(NextStart::After(1));
@@ -210,7 +210,7 @@ fn partitions_keep_their_turn() {
 /// Goal: a full cache creates no session until another is unused, or is smaller than the new one.
 #[test]
 fn the_cache_is_bounded() {
-    let sessions = FetchSessions::new(2);
+    let sessions = FetchSessions::new(2, 0);
     let first = create(&sessions, 5, START);
     create(&sessions, 5, START);
     assert_eq!(create(&sessions, 9, START), NO_SESSION);
@@ -227,7 +227,7 @@ fn the_cache_is_bounded() {
 /// Goal: consumers that fill the cache neither keep a follower out, nor evict it.
 #[test]
 fn followers_come_before_consumers() {
-    let sessions = FetchSessions::new(1);
+    let sessions = FetchSessions::new(1, 0);
     create(&sessions, 5, START);
     let follower = create_for(&sessions, 1, true, START);
     assert_ne!(follower, NO_SESSION);
@@ -242,7 +242,7 @@ fn followers_come_before_consumers() {
 #[test]
 fn a_client_closes_its_session() {
     for epoch in [-1, 0] {
-        let sessions = FetchSessions::new(2);
+        let sessions = FetchSessions::new(2, 0);
         let id = create(&sessions, 1, START);
         let lease = sessions.new_context(request(id, 1), START).unwrap();
         sessions.new_context(request(id, epoch), START).unwrap();
@@ -266,7 +266,7 @@ fn left_out(
 /// partition again.
 #[test]
 fn a_session_remembers_partitions_that_were_left_out() {
-    let sessions = FetchSessions::new(10);
+    let sessions = FetchSessions::new(10, 0);
     let id = create(&sessions, 3, START);
     let ms = Duration::from_millis;
     let drops = SessionRequest { forgotten: vec![key(0), key(2)], ..request(id, 1) };
@@ -280,7 +280,7 @@ fn a_session_remembers_partitions_that_were_left_out() {
 /// Goal: a client that gives up a busy partition gets few early responses.
 #[test]
 fn a_partition_that_was_given_up_ends_few_fetches() {
-    let sessions = FetchSessions::new(10);
+    let sessions = FetchSessions::new(10, 0);
     let id = create(&sessions, 2, START);
     let max_wait = Duration::from_millis(500);
     let mut now = START;
@@ -299,7 +299,7 @@ fn a_partition_that_was_given_up_ends_few_fetches() {
 /// Goal: sessions stay within the node's memory for them, whether they are new or grow, and give it back.
 #[test]
 fn the_memory_of_all_sessions_is_bounded() {
-    let sessions = FetchSessions::new(10);
+    let sessions = FetchSessions::new(10, 0);
     let first = create(&sessions, 100, START);
     let one = sessions.slots.lock().bytes;
     sessions.slots.lock().bytes_max = 2 * one;
