@@ -73,6 +73,10 @@ pub use login::security as client_security;
 #[cfg(feature = "commands")]
 pub use registry::{RegistryFlags, SchemaLookup};
 
+/// A command that describes many topics or groups asks for so many at once, so that their round trips overlap.
+#[cfg(feature = "commands")]
+const CONCURRENT_MAX: usize = 16;
+
 /// Format of the results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Default)]
 pub enum Format {

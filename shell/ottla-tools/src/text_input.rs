@@ -3,6 +3,8 @@
 
 use std::io::Read;
 
+use bytes::Bytes;
+
 const MARKS: [(&[u8], Encoding); 3] = [
     (b"\xef\xbb\xbf", Encoding::Bytes),
     (b"\xff\xfe", Encoding::Utf16(u16::from_le_bytes)),
@@ -41,7 +43,7 @@ impl TextInput {
     ///
     /// # Errors
     /// The input has the mark of UTF-16 and is not valid UTF-16, or a line is too long.
-    pub fn take(&mut self, piece: Vec<u8>) -> Result<Vec<Vec<u8>>, String> {
+    pub fn take(&mut self, piece: Vec<u8>) -> Result<Vec<Bytes>, String> {
         let too_long = || format!("a line is longer than {} MiB", LINE_BYTES_MAX >> 20);
         let ended = piece.is_empty();
         if self.raw.is_empty() {
@@ -100,19 +102,32 @@ impl TextInput {
     }
 }
 
-/// Removes the complete lines from the buffer, and returns them without line ends. There is none in the first `searched`
-/// bytes: searching them again for every piece would make a long line slow.
-fn take_lines(buffer: &mut Vec<u8>, searched: usize) -> Vec<Vec<u8>> {
-    // `contains` is many times faster than the search from the end.
-    if !buffer[searched..].contains(&b'\n') {
-        return Vec::new();
-    }
-    let end = buffer[searched..].iter().rposition(|byte| *byte == b'\n');
-    let Some(end) = end.map(|end| searched + end) else { return Vec::new() };
-    let rest = buffer.split_off(end + 1);
-    let whole = std::mem::replace(buffer, rest);
-    let lines = whole[..end].split(|byte| *byte == b'\n');
-    lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line).to_vec()).collect()
+/// Removes the complete lines from the buffer, and returns them without line ends. They share their memory. There is no line end in
+/// the first `searched` bytes: searching them again for every piece would make a long line slow.
+fn take_lines(buffer: &mut Vec<u8>, searched: usize) -> Vec<Bytes> {
+    let Some(last) = memchr::memrchr(b'\n', &buffer[searched..]) else { return Vec::new() };
+    let rest = buffer.split_off(searched + last + 1);
+    // A short piece must not keep the whole buffer of its read while its records wait.
+    let whole = Bytes::from(std::mem::replace(buffer, rest).into_boxed_slice());
+    let mut start = 0;
+    let line_to = |end: usize| {
+        let line = &whole[std::mem::replace(&mut start, end + 1)..end];
+        whole.slice_ref(line.strip_suffix(b"\r").unwrap_or(line))
+    };
+    memchr::memchr_iter(b'\n', &whole).map(line_to).collect()
+}
+
+/// The parts of a line between its carriage returns.
+pub(crate) fn split_at_returns(line: &Bytes) -> impl Iterator<Item = Bytes> {
+    let mut start = 0;
+    let ends = memchr::memchr_iter(b'\r', line).chain([line.len()]);
+    ends.map(move |end| line.slice(std::mem::replace(&mut start, end + 1)..end))
+}
+
+/// The bytes before and after the first separator. An empty separator is never found.
+pub(crate) fn split_once<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let mut candidates = memchr::memchr_iter(*separator.first()?, bytes);
+    candidates.find_map(|at| Some((&bytes[..at], bytes[at..].strip_prefix(separator)?)))
 }
 
 /// Reads the input that is available, or waits for at least one byte; empty at the end. Lines typed by hand are sent at
@@ -144,7 +159,7 @@ mod tests {
             for size in [1, 3, 1000] {
                 let mut reading = TextInput::new();
                 let pieces = input.chunks(size).map(<[u8]>::to_vec).chain([Vec::new()]);
-                let lines: Vec<Vec<u8>> =
+                let lines: Vec<Bytes> =
                     pieces.flat_map(|piece| reading.take(piece).unwrap()).collect();
                 let lines: Vec<&str> =
                     lines.iter().map(|line| std::str::from_utf8(line).unwrap()).collect();
@@ -156,8 +171,8 @@ mod tests {
     #[test]
     fn bytes_without_a_mark_stay_and_half_characters_and_endless_lines_are_rejected() {
         let mut bytes = TextInput::new();
-        assert_eq!(bytes.take(b"\xff\n\xef\xbb".to_vec()), Ok(vec![b"\xff".to_vec()]));
-        assert_eq!(bytes.take(Vec::new()), Ok(vec![b"\xef\xbb".to_vec()]));
+        assert_eq!(bytes.take(b"\xff\n\xef\xbb".to_vec()), Ok(vec![Bytes::from_static(b"\xff")]));
+        assert_eq!(bytes.take(Vec::new()), Ok(vec![Bytes::from_static(b"\xef\xbb")]));
         let mut endless = TextInput::new();
         let mut pieces = std::iter::repeat_with(|| endless.take(vec![b'a'; 1 << 20]));
         assert!(pieces.by_ref().take(128).all(|lines| lines == Ok(Vec::new())));

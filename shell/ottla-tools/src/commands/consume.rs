@@ -548,12 +548,8 @@ impl ConsumeLoop<'_> {
             format if parts.iter().any(Option::is_some) => {
                 out.extend_from_slice(record_json::with_decoded(record, parts, format)?.as_bytes());
             }
-            Format::Json => {
-                out.extend_from_slice(format!("{:#}", record_json::to_json(record)).as_bytes());
-            }
-            Format::Jsonl => {
-                out.extend_from_slice(record_json::to_json(record).to_string().as_bytes());
-            }
+            Format::Json => serde_json::to_writer_pretty(&mut *out, &record_json::to_json(record))?,
+            Format::Jsonl => serde_json::to_writer(&mut *out, &record_json::to_json(record))?,
         }
         out.push(b'\n');
         Ok(())

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ottla_client::admin::{GroupDescription, GroupOverview, GroupSurvey, OffsetMove, PartitionLag};
 use ottla_client::{Admin, TopicPartition};
 use ottla_env::Env;
@@ -12,7 +13,7 @@ use ottla_trees::CollectTree;
 use serde_json::{Value, json};
 
 use super::position::Position;
-use super::{ClusterFlags, CommandResult, Failure, Format, queue, table};
+use super::{CONCURRENT_MAX, ClusterFlags, CommandResult, Failure, Format, queue, table};
 use crate::exit::Exit;
 use crate::output;
 
@@ -235,8 +236,9 @@ async fn describe_consumers(
         ));
     }
     let mut described = Vec::with_capacity(groups.len());
-    for ((kind, one), found) in all() {
-        let events = admin.group_events(&one.group).await?;
+    let asked = all().map(|((_, one), _)| admin.group_events(&one.group));
+    let events: Vec<_> = stream::iter(asked).buffered(CONCURRENT_MAX).try_collect().await?;
+    for (((kind, one), found), events) in all().zip(events) {
         let mut object = described_json(kind, one, found);
         object["events"] = events::json(&events);
         described.push((described_text(kind, one, found) + &events::text(&events), object));

@@ -178,7 +178,7 @@ impl Input {
     }
 }
 
-/// The maximum number of pending acknowledgements. When it is reached, the command waits for them before it reads more input.
+/// The maximum number of pending acknowledgements. When it is reached, the command waits for half of them before it reads more input.
 const DELIVERIES_MAX: usize = 10_000;
 /// A record above this size may be rejected by the topic. So the command waits for its acknowledgement before it sends later lines.
 /// Otherwise a line from the middle of the input could be missing in the topic.
@@ -286,8 +286,13 @@ async fn send_input(
                 await_acks(deliveries, flags.verbose).await?;
             }
         }
-        if deliveries.len() >= DELIVERIES_MAX || flags.verbose {
-            await_acks(deliveries, flags.verbose).await?;
+        if flags.verbose {
+            await_acks(deliveries, true).await?;
+        } else if deliveries.len() >= DELIVERIES_MAX {
+            // The newer half keeps the connection busy meanwhile.
+            for delivery in deliveries.drain(..deliveries.len() / 2) {
+                delivery.await?;
+            }
         }
     }
     Ok(())

@@ -13,8 +13,8 @@ use ottla_client::{ConsumedRecord, ProducerRecord};
 use ottla_protocol::Str;
 use ottla_protocol::records::TimestampType;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
 
 #[cfg(feature = "commands")]
 use super::Format;
@@ -38,28 +38,64 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
+/// A consumed record, ready to be written as JSON. The fields are in alphabetical order.
+#[derive(Serialize)]
+pub struct RecordJson<'a> {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<HeaderJson<'a>>,
+    #[serde(flatten)]
+    key: BytesField<'a>,
+    offset: i64,
+    partition: i32,
+    timestamp: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp_type: Option<&'static str>,
+    topic: &'a str,
+    #[serde(flatten)]
+    value: BytesField<'a>,
+}
+
+#[derive(Serialize)]
+struct HeaderJson<'a> {
+    key: &'a str,
+    #[serde(flatten)]
+    value: BytesField<'a>,
+}
+
+/// One field of an object. Its name says whether it has text or base64.
+struct BytesField<'a> {
+    name: &'static str,
+    bytes: Option<&'a [u8]>,
+}
+
+impl Serialize for BytesField<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.bytes.map(|bytes| str::from_utf8(bytes).or(Err(bytes))).transpose() {
+            Ok(text) => serializer.collect_map([(self.name, text)]),
+            Err(bytes) => {
+                serializer.collect_map([(format!("{}_base64", self.name), BASE64.encode(bytes))])
+            }
+        }
+    }
+}
+
 /// Converts a consumed record.
-pub fn to_json(record: &ConsumedRecord) -> Value {
-    let mut object = Map::new();
-    object.insert("topic".to_owned(), json!(&*record.topic));
-    object.insert("partition".to_owned(), json!(record.partition));
-    object.insert("offset".to_owned(), json!(record.offset));
-    object.insert("timestamp".to_owned(), json!(record.timestamp));
-    if record.timestamp_type == TimestampType::LogAppendTime {
-        object.insert("timestamp_type".to_owned(), json!("LogAppendTime"));
-    }
-    put_bytes(&mut object, "key", record.key.as_ref());
-    put_bytes(&mut object, "value", record.value.as_ref());
-    let headers = record.headers.iter().map(|(key, value)| {
-        let mut header = Map::new();
-        header.insert("key".to_owned(), json!(&**key));
-        put_bytes(&mut header, "value", value.as_ref());
-        Value::Object(header)
+pub fn to_json(record: &ConsumedRecord) -> RecordJson<'_> {
+    let headers = record.headers.iter().map(|(key, value)| HeaderJson {
+        key,
+        value: BytesField { name: "value", bytes: value.as_deref() },
     });
-    if !record.headers.is_empty() {
-        object.insert("headers".to_owned(), headers.collect());
+    let is_append_time = record.timestamp_type == TimestampType::LogAppendTime;
+    RecordJson {
+        headers: headers.collect(),
+        key: BytesField { name: "key", bytes: record.key.as_deref() },
+        offset: record.offset,
+        partition: record.partition,
+        timestamp: record.timestamp,
+        timestamp_type: is_append_time.then_some("LogAppendTime"),
+        topic: &record.topic,
+        value: BytesField { name: "value", bytes: record.value.as_deref() },
     }
-    Value::Object(object)
 }
 
 /// Like [`to_json`], with the JSON of a decoded key or value in its place, and its schema's id or guid beside it.
@@ -70,7 +106,8 @@ pub(super) fn with_decoded(
     format: Format,
 ) -> serde_json::Result<String> {
     // Raw values keep every digit of a number.
-    let mut object: BTreeMap<String, Box<RawValue>> = serde_json::from_value(to_json(record))?;
+    let mut object: BTreeMap<String, Box<RawValue>> =
+        serde_json::from_str(&serde_json::to_string(&to_json(record))?)?;
     for (name, part) in ["key", "value"].into_iter().zip(parts) {
         let Some(DecodedPart { schema, json }) = part else { continue };
         object.remove(&format!("{name}_base64"));
@@ -167,17 +204,6 @@ pub(super) struct KeptFields {
     /// Whether the key is kept as JSON text, because a schema will encode it. A string then keeps its quotes.
     pub(super) key_json: bool,
     pub(super) value_json: bool,
-}
-
-fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>) {
-    let Some(bytes) = bytes else {
-        object.insert(name.to_owned(), Value::Null);
-        return;
-    };
-    match std::str::from_utf8(bytes) {
-        Ok(text) => object.insert(name.to_owned(), json!(text)),
-        Err(_) => object.insert(format!("{name}_base64"), json!(BASE64.encode(bytes))),
-    };
 }
 
 fn take_json(json: &RawValue) -> Option<Bytes> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::{Args, Subcommand};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ottla_admin::replicas;
 use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 use ottla_client::cluster::{Partition, Topic};
@@ -14,7 +15,7 @@ use ottla_protocol::{ErrorCode, Str};
 use serde_json::{Value, json};
 
 use super::loss_guard::LossGuard;
-use super::{ClusterFlags, CommandResult, Failure, Format, table};
+use super::{CONCURRENT_MAX, ClusterFlags, CommandResult, Failure, Format, table};
 use crate::exit::Exit;
 use crate::{output, units};
 
@@ -221,10 +222,14 @@ type TopicRow = (Partition, Option<i64>, Option<i64>);
 
 async fn describe(admin: &Admin<OsEnv>, flags: &DescribeTopics) -> CommandResult {
     let mut documents = Vec::new();
-    for name in &flags.names {
+    let ask = async |name: &String| -> CommandResult<_> {
         let topic = admin.describe_topic(&Str::from(name)).await?;
         let rows = rows(admin, &topic).await?;
         let entries = admin.describe_configs(&Resource::Topic(topic.name.clone())).await?;
+        Ok((topic, rows, entries))
+    };
+    let mut answers = stream::iter(&flags.names).map(&ask).buffered(CONCURRENT_MAX);
+    while let Some((topic, rows, entries)) = answers.try_next().await? {
         let shown = |entry: &ConfigEntry| flags.all || entry.source == ConfigSource::Topic;
         let configs: Vec<ConfigEntry> = entries.into_iter().filter(shown).collect();
         match flags.output {

@@ -13,8 +13,8 @@ use crate::scripts::flags::FlagSyntax;
 use crate::scripts::java;
 use crate::scripts::properties::ScriptProperties;
 use crate::scripts::script::{BROKER_LIST, ClientScript, SERVER};
-use crate::scripts::sending::{self, RecordSender, split_once};
-use crate::text_input::TextInput;
+use crate::scripts::sending::{self, RecordSender};
+use crate::text_input::{TextInput, split_at_returns, split_once};
 
 pub(crate) const SCRIPT: ClientScript = ClientScript {
     name: "kafka-console-producer",
@@ -81,11 +81,10 @@ async fn main(call: &mut ScriptCall) -> ScriptOutcome {
             let piece = sending::input(&call.env).await?;
             has_ended = piece.is_empty();
             // In Java a carriage return alone also ends a line.
-            for line in input.take(piece)?.iter().flat_map(|line| line.split(|byte| *byte == b'\r'))
-            {
+            for line in input.take(piece)?.iter().flat_map(split_at_returns) {
                 number += 1;
                 let record = format
-                    .record(line)
+                    .record(&line)
                     .map_err(|missing| format!("No {missing} found on line number {number}"))?;
                 if waits {
                     outlet.start(record).await?.await?;
@@ -149,10 +148,10 @@ impl LineFormat {
     }
 
     /// Parses a line into a record. The error names the part that the line lacks.
-    fn record(&self, mut line: &[u8]) -> Result<ProducerRecord, &'static str> {
-        let nullable = |bytes: &[u8]| {
-            (self.null.as_deref() != Some(bytes)).then(|| Bytes::copy_from_slice(bytes))
-        };
+    fn record(&self, whole: &Bytes) -> Result<ProducerRecord, &'static str> {
+        let mut line = &whole[..];
+        let nullable =
+            |part: &[u8]| (self.null.as_deref() != Some(part)).then(|| whole.slice_ref(part));
         let mut field =
             |end: &Option<Vec<u8>>, name| match end.as_ref().map(|end| split_once(line, end)) {
                 Some(Some((field, rest))) => {

@@ -126,11 +126,5 @@ pub(crate) async fn input(env: &OsEnv) -> ScriptOutcome<Vec<u8>> {
     Ok(env.run_blocking(text_input::read_some).await.or(Err(Error::Closed))??)
 }
 
-/// The bytes before and after the first separator. An empty separator is never found.
-pub(crate) fn split_once<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let at = bytes.windows(separator.len().max(1)).position(|part| part == separator)?;
-    Some((&bytes[..at], &bytes[at + separator.len()..]))
-}
-
 /// The maximum number of sent records whose result is not known yet.
 const UNSETTLED_MAX: usize = 200_000;

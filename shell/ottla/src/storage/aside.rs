@@ -148,7 +148,7 @@ fn write_batch(
             value: record.value,
             headers: record.headers,
         };
-        writeln!(out, "{}", record_json::to_json(&record))?;
+        writeln!(out, "{}", serde_json::json!(record_json::to_json(&record)))?;
     }
     Ok(())
 }

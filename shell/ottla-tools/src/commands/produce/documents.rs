@@ -1,5 +1,7 @@
 //! Joins the lines of pretty-printed JSON into one value.
 
+use bytes::Bytes;
+
 /// An object or an array whose end has not come yet.
 #[derive(Default)]
 pub(super) struct OpenDocument {
@@ -13,10 +15,10 @@ impl OpenDocument {
     }
 
     /// Adds a line. Returns the collected text once all its brackets are closed, or once it is longer than `bytes_max`.
-    pub(super) fn add(&mut self, line: Vec<u8>, bytes_max: usize) -> Option<Vec<u8>> {
+    pub(super) fn add(&mut self, line: &[u8], bytes_max: usize) -> Option<Bytes> {
         let mut in_string = false;
         let mut is_escaped = false;
-        for byte in &line {
+        for byte in line {
             match byte {
                 _ if std::mem::take(&mut is_escaped) => {}
                 b'\\' => is_escaped = in_string,
@@ -26,15 +28,15 @@ impl OpenDocument {
                 _ => {}
             }
         }
-        match self.text.is_empty() {
-            true => self.text = line,
-            false => self.text.extend(std::iter::once(b'\n').chain(line)),
+        if !self.text.is_empty() {
+            self.text.push(b'\n');
         }
+        self.text.extend_from_slice(line);
         // A JSON string cannot continue in the next line. So return the text now if a string is open, and let the parser reject it.
         (!self.is_open() || in_string || self.text.len() > bytes_max).then(|| self.take())
     }
 
-    pub(super) fn take(&mut self) -> Vec<u8> {
-        std::mem::take(self).text
+    pub(super) fn take(&mut self) -> Bytes {
+        std::mem::take(self).text.into()
     }
 }

@@ -21,7 +21,7 @@ use super::source::InputSource;
 use super::{Input, KeyHash, Produce};
 use crate::commands::position::USUAL_MS;
 use crate::commands::record_json::{self, KeptFields};
-use crate::commands::text_input::TextInput;
+use crate::commands::text_input::{TextInput, split_at_returns, split_once};
 use crate::commands::{CommandResult, Failure};
 use crate::output;
 use crate::scripts::cat::partition_by_crc;
@@ -56,7 +56,7 @@ pub(super) struct InputRecords<'a> {
     separator: Vec<u8>,
     /// Number of lines that were taken.
     number: u64,
-    lines: VecDeque<Vec<u8>>,
+    lines: VecDeque<Bytes>,
     /// The JSON value that is being collected: with a schema, a value may span several lines. It begins in line `first_number`.
     document: OpenDocument,
     first_number: u64,
@@ -160,7 +160,8 @@ impl<'a> InputRecords<'a> {
         let lines =
             lines.map_err(|problem| Failure::Input(format!("after line {number}: {problem}")))?;
         match self.flags.input {
-            Input::Jsonl => self.lines.extend(lines.iter().flat_map(|line| split(line))),
+            // Old editors end lines with a carriage return alone. JSON text cannot contain one, so no record is cut.
+            Input::Jsonl => self.lines.extend(lines.iter().flat_map(split_at_returns)),
             _ => self.lines.extend(lines),
         }
         Ok(true)
@@ -268,7 +269,7 @@ impl<'a> InputRecords<'a> {
     }
 
     /// The next line that is not blank, or all lines of a JSON value.
-    fn next_text(&mut self) -> Option<Vec<u8>> {
+    fn next_text(&mut self) -> Option<Bytes> {
         loop {
             let Some(line) = self.lines.pop_front() else {
                 return (self.has_ended && self.document.is_open()).then(|| self.document.take());
@@ -281,7 +282,7 @@ impl<'a> InputRecords<'a> {
                 self.first_number = self.number;
             }
             match self.joins_lines() && !line.starts_with(&[0]) {
-                true => match self.document.add(line, RECORD_BYTES_MAX) {
+                true => match self.document.add(&line, RECORD_BYTES_MAX) {
                     Some(text) => return Some(text),
                     None => continue,
                 },
@@ -315,7 +316,7 @@ impl<'a> InputRecords<'a> {
         }
     }
 
-    fn record(&mut self, text: &[u8]) -> Result<ProducerRecord, String> {
+    fn record(&mut self, text: &Bytes) -> Result<ProducerRecord, String> {
         let record = record(text, &self.separator, self.topic, self.flags)?;
         // Check only the first lines for ignored fields, because the lines of one file usually have the same fields.
         if self.flags.input == Input::Jsonl
@@ -405,19 +406,13 @@ pub(super) fn size(record: &ProducerRecord) -> usize {
     names + values.flatten().map(|bytes| bytes.len()).sum::<usize>()
 }
 
-/// Splits JSON lines at carriage returns, because old editors end lines with a carriage return alone. JSON text cannot
-/// contain one, so no record is cut.
-fn split(line: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    line.split(|byte| *byte == b'\r').map(<[u8]>::to_vec)
-}
-
 /// Resolves the escape sequences in the key separator. If the text has an invalid one, the whole text is taken literally.
 fn separator(text: &str) -> Vec<u8> {
     crate::template::unescaped(text).unwrap_or_else(|_| text.into())
 }
 
 fn record(
-    line: &[u8],
+    line: &Bytes,
     separator: &[u8],
     topic: &Str,
     flags: &Produce,
@@ -440,21 +435,14 @@ fn kept(flags: &Produce) -> KeptFields {
     }
 }
 
-fn text_record(line: &[u8], separator: &[u8], topic: &Str) -> Result<ProducerRecord, String> {
-    let mut key = None;
-    let mut value = line;
-    if !separator.is_empty() {
-        let at = line.windows(separator.len()).position(|part| part == separator);
-        let missing = || {
-            format!("there is no {:?} between key and value", String::from_utf8_lossy(separator))
-        };
-        let at = at.ok_or_else(missing)?;
-        (key, value) = (Some(&line[..at]), &line[at + separator.len()..]);
-    }
-    Ok(ProducerRecord {
-        topic: topic.clone(),
-        key: key.map(Bytes::copy_from_slice),
-        value: Some(Bytes::copy_from_slice(value)),
-        ..ProducerRecord::default()
-    })
+fn text_record(line: &Bytes, separator: &[u8], topic: &Str) -> Result<ProducerRecord, String> {
+    let (key, value) = match split_once(line, separator) {
+        Some((key, value)) => (Some(line.slice_ref(key)), line.slice_ref(value)),
+        None if separator.is_empty() => (None, line.clone()),
+        None => {
+            let separator = String::from_utf8_lossy(separator);
+            return Err(format!("there is no {separator:?} between key and value"));
+        }
+    };
+    Ok(ProducerRecord { topic: topic.clone(), key, value: Some(value), ..Default::default() })
 }

@@ -15,7 +15,7 @@ fn there_and_back() {
         value: None,
         headers: vec![(Str::from("a"), Some(Bytes::from_static("\u{e9}".as_bytes())))],
     };
-    let line = to_json(&record).to_string();
+    let line = serde_json::to_string(&to_json(&record)).unwrap();
     let keep = KeptFields { partition: true, timestamp: true, ..KeptFields::default() };
     let read = from_json(&line, &Str::from("u"), keep).unwrap();
     let expected = ProducerRecord {

@@ -1,16 +1,18 @@
 //! Prints a record as kcat does: by a format string or as JSON. With `-s`, binary numbers in keys and values are printed as text.
 
+use std::borrow::Cow;
 use std::sync::Once;
 
 use bytes::Bytes;
 use ottla_client::ConsumedRecord;
 use ottla_client::cluster::Cluster;
 use ottla_protocol::records::TimestampType;
+use serde::Serialize;
 
 use crate::scripts::call::note;
 use crate::scripts::error::{ScriptOutcome, usage};
 use crate::scripts::flags::ScriptFlags;
-use crate::scripts::layout::{joined, or, quoted};
+use crate::scripts::layout::joined;
 use crate::template::Template;
 
 pub(super) struct CatPrinter {
@@ -86,35 +88,57 @@ impl CatPrinter {
             template.write_with(record, texts, number, out);
             return Ok(());
         }
-        let text = |bytes: &Option<Bytes>| or(bytes.as_ref().map(|bytes| self.json(bytes)), "null");
         let kind = if record.timestamp_type == TimestampType::LogAppendTime {
             "logappend"
         } else {
             "create"
         };
         let broker = cluster.leader(topic, *partition).map_or(-1, |(leader, _)| leader);
-        let mut json =
-            format!(r#"{{"topic":{},"partition":{partition},"offset":{offset},"#, quoted(topic));
-        json += &format!(r#""tstype":"{kind}","ts":{timestamp},"broker":{broker},"#);
-        if !record.headers.is_empty() {
-            let headers =
-                record.headers.iter().flat_map(|(name, value)| [quoted(name), text(value)]);
-            json += &format!(r#""headers":[{}],"#, joined(headers, ","));
-        }
-        json += &format!(r#""key":{},"payload":{}}}"#, text(&key), text(&value));
-        out.extend(json.as_bytes().iter().chain(&self.record_end));
+        let headers = record.headers.iter();
+        let json = CatJson {
+            topic,
+            partition: *partition,
+            offset: *offset,
+            tstype: kind,
+            ts: *timestamp,
+            broker,
+            headers: headers
+                .flat_map(|(name, value)| [Some(name.as_str().into()), self.text(value.as_deref())])
+                .collect(),
+            key: self.text(key.as_deref()),
+            payload: self.text(value.as_deref()),
+        };
+        serde_json::to_writer(&mut *out, &json).map_err(|error| error.to_string())?;
+        out.extend_from_slice(&self.record_end);
         Ok(())
     }
 
-    /// Formats bytes as a JSON string. It warns once about invalid UTF-8, which kcat's JSON cannot represent.
-    fn json(&self, bytes: &[u8]) -> String {
-        if str::from_utf8(bytes).is_err() {
+    /// The text of a JSON string. It warns once about invalid UTF-8, which kcat's JSON cannot represent.
+    fn text<'a>(&self, bytes: Option<&'a [u8]>) -> Option<Cow<'a, str>> {
+        let bytes = bytes?;
+        Some(str::from_utf8(bytes).map(Cow::from).unwrap_or_else(|_| {
             self.loss_warning.call_once(|| {
                 note("warning: -J replaces bytes that are not UTF-8; `ottla consume -o jsonl` keeps them");
             });
-        }
-        quoted(&String::from_utf8_lossy(bytes))
+            String::from_utf8_lossy(bytes)
+        }))
     }
+}
+
+/// A record as `kcat -J` prints it.
+#[derive(Serialize)]
+struct CatJson<'a> {
+    topic: &'a str,
+    partition: i32,
+    offset: i64,
+    tstype: &'static str,
+    ts: i64,
+    broker: i32,
+    /// Names and values in turn.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<Option<Cow<'a, str>>>,
+    key: Option<Cow<'a, str>>,
+    payload: Option<Cow<'a, str>>,
 }
 
 /// Unpacks bytes into text by the format letters of `-s`. Returns `None` if there are too few bytes for the format, or if bytes are

@@ -10,9 +10,8 @@ use ottla_protocol::Str;
 use crate::scripts::call::{OsAdmin, ScriptCall, note};
 use crate::scripts::error::{ScriptError, ScriptOutcome, fail, usage};
 use crate::scripts::files;
-use crate::scripts::sending::split_once;
 use crate::scripts::sending::{self, RecordSender};
-use crate::text_input::LINE_BYTES_MAX;
+use crate::text_input::{LINE_BYTES_MAX, split_once};
 
 pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let flags = &call.flags;
@@ -25,9 +24,10 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
     let feed = async |outlet: &RecordSender<'_>| {
         if !flags.has("l") && !flags.words.is_empty() {
             for path in &flags.words {
-                match &files::bytes(path, LINE_BYTES_MAX as u64)?[..] {
-                    [] => note(&format!("% Skipping empty file {path}")),
-                    value => outlet.send(record(None, value)).await?,
+                let value = Bytes::from(files::bytes(path, LINE_BYTES_MAX as u64)?);
+                match value.is_empty() {
+                    true => note(&format!("% Skipping empty file {path}")),
+                    false => outlet.send(record(None, value)).await?,
                 }
             }
             return Ok(false);
@@ -42,10 +42,11 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
                 None => piece = sending::input(&call.env).await?,
             }
             has_ended = piece.is_empty();
-            for text in split(&mut unfinished, &piece, &record_end)?.iter().take(left) {
+            for text in split(&mut unfinished, piece, &record_end)?.iter().take(left) {
                 let (key, value) = split_once(text, &key_end)
                     .map_or((None, &text[..]), |(key, value)| (Some(key), value));
-                outlet.send(record(key, value)).await?;
+                let key = key.map(|key| text.slice_ref(key));
+                outlet.send(record(key, text.slice_ref(value))).await?;
                 left -= 1;
                 if flags.has("T") {
                     call.write(value);
@@ -68,7 +69,7 @@ pub(super) async fn run(call: &ScriptCall, admin: &OsAdmin) -> ScriptOutcome {
 async fn records(
     call: &ScriptCall,
     admin: &OsAdmin,
-) -> ScriptOutcome<impl Fn(Option<&[u8]>, &[u8]) -> ProducerRecord> {
+) -> ScriptOutcome<impl Fn(Option<Bytes>, Bytes) -> ProducerRecord> {
     let flags = &call.flags;
     let topic = Str::from(flags.needed::<String>("t")?);
     let cluster = admin.client().topics(std::slice::from_ref(&topic), true).await?;
@@ -99,10 +100,8 @@ async fn records(
         (headers.collect(), flags.get::<String>("k")?.map(Bytes::from));
     let partition = flags.get::<i32>("p")?.filter(|index| *index >= 0);
     let keeps_empty = !flags.has("Z");
-    Ok(move |key: Option<&[u8]>, value: &[u8]| {
-        let nullable = |bytes: &[u8]| {
-            (keeps_empty || !bytes.is_empty()).then(|| Bytes::copy_from_slice(bytes))
-        };
+    Ok(move |key: Option<Bytes>, value: Bytes| {
+        let nullable = |bytes: Bytes| (keeps_empty || !bytes.is_empty()).then_some(bytes);
         let key = key.and_then(nullable).or_else(|| fixed_key.clone());
         let partition = partition.or_else(|| place(key.as_deref(), count));
         ProducerRecord {
@@ -123,23 +122,32 @@ pub(crate) fn partition_by_crc(key: &[u8], count: usize) -> i32 {
 }
 
 /// Adds a piece of input, and returns the records that it completes, except empty ones. An empty piece ends the input.
-fn split(unfinished: &mut Vec<u8>, piece: &[u8], end: &[u8]) -> ScriptOutcome<Vec<Vec<u8>>> {
-    let mut found = Vec::new();
-    for part in piece.split_inclusive(|byte| Some(byte) == end.last()) {
-        // Check the limit before appending, because the buffer would otherwise double its capacity for bytes that are rejected
-        // anyway.
-        if unfinished.len() + part.len() > LINE_BYTES_MAX {
-            return fail(format!("a record is longer than {} MiB: check -D", LINE_BYTES_MAX >> 20));
-        }
-        unfinished.extend_from_slice(part);
-        if !end.is_empty() && unfinished.ends_with(end) {
-            unfinished.truncate(unfinished.len() - end.len());
-            found.push(std::mem::take(unfinished));
-        }
+fn split(unfinished: &mut Vec<u8>, piece: Vec<u8>, end: &[u8]) -> ScriptOutcome<Vec<Bytes>> {
+    if piece.is_empty() {
+        let last = Bytes::from(std::mem::take(unfinished));
+        return Ok(Vec::from_iter((!last.is_empty()).then_some(last)));
     }
-    found.extend(piece.is_empty().then(|| std::mem::take(unfinished)));
-    found.retain(|record| !record.is_empty());
-    Ok(found)
+    // Check the limit before appending, because the buffer would otherwise double its capacity for bytes that are rejected anyway.
+    let first = end.last().and_then(|last| memchr::memchr(*last, &piece));
+    if unfinished.len() + first.map_or(piece.len(), |at| at + 1) > LINE_BYTES_MAX {
+        return fail(format!("a record is longer than {} MiB: check -D", LINE_BYTES_MAX >> 20));
+    }
+    // A delimiter may have begun in the previous piece.
+    let mut searched = unfinished.len().saturating_sub(end.len());
+    unfinished.extend(piece);
+    let mut records = Vec::new();
+    let mut start = 0;
+    while let Some((before, _)) = split_once(&unfinished[searched..], end) {
+        records.push(start..searched + before.len());
+        searched += before.len() + end.len();
+        start = searched;
+    }
+    if records.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rest = unfinished.split_off(start);
+    let whole = Bytes::from(std::mem::replace(unfinished, rest));
+    Ok(records.into_iter().filter(|one| !one.is_empty()).map(|one| whole.slice(one)).collect())
 }
 
 #[cfg(test)]
@@ -149,8 +157,9 @@ mod tests {
         for size in 1..12 {
             let mut rest = Vec::new();
             let pieces = b"a;b;;;;c;;;d".chunks(size).chain([&[][..]]);
-            let found: Vec<_> =
-                pieces.flat_map(|piece| super::split(&mut rest, piece, b";;").unwrap()).collect();
+            let found: Vec<_> = pieces
+                .flat_map(|piece| super::split(&mut rest, piece.to_vec(), b";;").unwrap())
+                .collect();
             assert_eq!(found, [&b"a;b"[..], b"c", b";d"]);
         }
     }
