@@ -11,14 +11,14 @@ use ottla_protocol::records::{BatchError, BatchHeader, batches, records};
 
 use super::PartitionLog;
 use super::cold::{SegmentView, io_error, read_ahead_end, view_in};
-use super::damaged::unreadable;
+use super::damaged::{SalvagedOf, unreadable};
 use crate::fault::ReadError;
 use crate::options::{ReadOptions, TimestampedOffset};
 use crate::read::index::{FileView, ReadAt, TimeEntry, TimeIndex};
 use crate::read::open_file::OpenFile;
 use crate::read::salvage::SalvagedFile;
 use crate::segment::names::SegmentFileKind;
-use crate::segment::{HeaderWalk, TimestampOffset, find_timestamp, find_timestamp_in};
+use crate::segment::{HeaderWalk, SegmentPart, TimestampOffset, find_timestamp, find_timestamp_in};
 
 /// Limit for a decompressed batch.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
@@ -186,7 +186,11 @@ impl<E: Env> PartitionLog<E> {
                 }
                 (entry.offset, walk)
             }
-            None => (from, self.walk_near(view, from, &source)?.reading(SEARCH_BYTES)),
+            None => {
+                let is_confirmed = helps && self.matches_batch(view, entry, &source)?;
+                let hint = if is_confirmed { entry.offset } else { from };
+                (hint, self.walk_near(view, hint, &source)?.reading(SEARCH_BYTES))
+            }
         };
         while let Some(part) = walk.next_part(&source).map_err(failed)? {
             let (header, batch) = match self.readable(view, part, &source) {
@@ -201,6 +205,29 @@ impl<E: Env> PartitionLog<E> {
             }
         }
         Ok(None)
+    }
+
+    /// Whether a time index entry matches the batch at its offset. Unlike [`batch_end`], a damaged header does not mislead it.
+    fn matches_batch(
+        &self,
+        view: &SegmentView,
+        entry: TimeEntry,
+        source: &SalvagedOf<E>,
+    ) -> Result<bool, ReadError> {
+        let failed = |error| io_error(&self.log_path(view.record.base_offset), &error);
+        let mut walk = self.walk_near(view, entry.offset, source)?.reading(SEARCH_BYTES);
+        while let Some(part) = walk.next_part(source).map_err(failed)? {
+            match part {
+                SegmentPart::Whole(header, _) if header.last_offset() >= entry.offset => {
+                    return Ok(header.max_timestamp == entry.timestamp);
+                }
+                // The batch is damaged, so the entry cannot be checked. Accept it: the search that follows runs into the damage and
+                // reports it.
+                SegmentPart::Damaged(part) if part.offsets.end > entry.offset => return Ok(true),
+                _ => {}
+            }
+        }
+        Ok(false)
     }
 
     /// Looks up the time index for a place to start the search. The entry is at or before the first record with `timestamp`.

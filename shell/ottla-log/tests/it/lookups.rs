@@ -205,3 +205,33 @@ fn a_lookup_by_time_skips_no_batch_after_a_damaged_length() {
         }
     }
 }
+
+/// Goal: a damaged header between an entry of the offset index and the batch of a time index entry fails no search for later records.
+#[test]
+fn a_lookup_by_time_passes_a_damaged_header_before_its_index_entry() {
+    const BATCH_BYTES: u64 = 512;
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    // The offset index names every fourth batch. The largest timestamp before such a batch is two batches earlier.
+    let timestamp =
+        |offset: i64| 1000 + 10 * offset - if matches!(offset % 4, 0 | 3) { 25 } else { 0 };
+    sim.block_on(async move {
+        let (dir, _) = DataDir::open(env, small(Path::new("/data"))).unwrap();
+        let indexed = LogConfig { index_interval_bytes: 2000, segment_bytes: 1 << 20, ..config() };
+        let partition = dir.create_partition(&id("t", 1, 0), indexed).unwrap();
+        for offset in 0..20 {
+            let records = batch(&[&[7; 442]], timestamp(offset));
+            let appended = partition.append(records, &AppendOptions::client(0, 2000)).unwrap();
+            dir.wait_durable(appended.lsn).await.unwrap();
+        }
+        dir.close().await;
+    });
+    let copy = sim.disk("n").after(&ottla_env::sim::LossPlan::kill());
+    // Byte 26 is the lowest of the last offset delta, so batch 5 now seems to include offset 6.
+    copy.flip_bit(Path::new("/data/t-0/00000000000000000000.log"), 5 * BATCH_BYTES + 26, 0)
+        .unwrap();
+    let (_sim, dir) = crate::damage::open(copy).unwrap();
+    let log = dir.partitions().pop().unwrap();
+    let found = log.offset_for_timestamp(timestamp(9), 20).unwrap();
+    assert_eq!(found.map(|found| found.offset), Some(9));
+}
