@@ -260,42 +260,7 @@ async fn produce(client: Client<OsEnv>, flags: &Produce) -> CommandResult {
     }
     let input = InputRecords::new(&env, Some(client.clone()), &topic, flags).await?;
     let producer = Producer::new(client, options)?;
-    if flags.input.table_format().is_some() {
-        return loading::load(&producer, input, flags).await;
-    }
-    let mut deliveries = Vec::new();
-    let sent = send_input(&producer, input, flags, &mut deliveries).await;
-    // Records before a bad line are still sent, so that the line's number tells where to continue.
-    producer.flush().await;
-    await_acks(&mut deliveries, flags.verbose).await?;
-    sent.map(|()| Exit::Done)
-}
-
-async fn send_input(
-    producer: &Producer<OsEnv>,
-    mut input: InputRecords<'_>,
-    flags: &Produce,
-    deliveries: &mut Vec<Delivery>,
-) -> CommandResult<()> {
-    while input.read().await? {
-        while let Some(record) = input.next() {
-            let record = record?;
-            let is_large = input::size(&record) > LARGE_BYTES;
-            deliveries.push(producer.send(record).await?);
-            if is_large {
-                await_acks(deliveries, flags.verbose).await?;
-            }
-        }
-        if flags.verbose {
-            await_acks(deliveries, true).await?;
-        } else if deliveries.len() >= DELIVERIES_MAX {
-            // The newer half keeps the connection busy meanwhile.
-            for delivery in deliveries.drain(..deliveries.len() / 2) {
-                delivery.await?;
-            }
-        }
-    }
-    Ok(())
+    loading::load(&producer, input, flags).await
 }
 
 /// Waits for the acknowledgements.

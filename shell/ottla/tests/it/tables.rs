@@ -48,6 +48,16 @@ fn a_refusal_says_which_rows_were_sent_and_the_load_goes_on_from_there() {
 }
 
 #[test]
+fn a_line_that_the_cluster_rejects_is_named() {
+    let session = session();
+    out(&session, "ottla topic create keyed -c cleanup.policy=compact");
+    let keyed = r#"{"key":"k","value":"v"}"#;
+    session.folder.file("t.jsonl", &[keyed, r#"{"value":"v"}"#, keyed].join("\n"));
+    let (code, _, err) = run(&session, "ottla produce keyed -i jsonl < t.jsonl");
+    assert!(code == 1 && err.contains("sent lines 1 to 3 (2 records), except line 2,"), "{err}");
+}
+
+#[test]
 fn questions_stop_at_their_end_and_tell_what_they_left_out() {
     let session = session();
     session.folder.file("in", "a:{\"n\":1}\nb:{\"n\":2}\nc:{\"n\":3}\na:{\"n\":4,\"o\":{\"x\":\"=1\"}}\nc:\nd:{\"n\":\"many\"}\n");

@@ -1,7 +1,8 @@
-//! Sends the rows of CSV or JSON input, and reports afterwards which rows the cluster has acknowledged.
+//! Sends the input without transactions, and reports afterwards which rows or lines the cluster has acknowledged.
 
+use futures_util::future::OptionFuture;
 use ottla_client::{Delivery, Producer};
-use ottla_env::os::{OsEnv, shutdown_signal};
+use ottla_env::os::{OsEnv, ShutdownSignals, shutdown_signal};
 
 use super::input::{self, InputRecords};
 use super::{DELIVERIES_MAX, LARGE_BYTES, Produce, print_offset};
@@ -26,14 +27,17 @@ pub(super) async fn load(
     flags: &Produce,
 ) -> CommandResult {
     let mut rows = SentRows::default();
-    let outcome = rows.send(producer, &mut input, flags.verbose).await;
+    let outcome = rows.send(producer, &mut input, flags).await;
+    // Records before a bad line are still sent, so that the line's number tells where to continue.
     producer.flush().await;
-    rows.await_acks(flags.verbose).await;
+    rows.await_acks(0, flags.verbose).await;
     input.finish();
     let outcome = rows.failure.take().map_or(outcome, Err);
     let is_whole = matches!(outcome, Ok(Exit::Done));
     let exit = outcome.unwrap_or_else(exit::report);
-    output::eprint_line(&rows.account(flags.input.unit(), is_whole));
+    if flags.input.table_format().is_some() || !rows.failed.is_empty() {
+        output::eprint_line(&rows.account(flags.input.unit(), is_whole));
+    }
     Ok(exit)
 }
 
@@ -42,13 +46,15 @@ impl SentRows {
         &mut self,
         producer: &Producer<OsEnv>,
         input: &mut InputRecords<'_>,
-        verbose: bool,
+        flags: &Produce,
     ) -> CommandResult {
-        let mut signals = shutdown_signal()?;
+        let verbose = flags.verbose;
+        // Only a table can be resumed at a row, so a signal ends other input at once.
+        let mut signals = flags.input.table_format().map(|_| shutdown_signal()).transpose()?;
         while self.failure.is_none() {
             tokio::select! {
                 biased;
-                _ = signals.next() => return Ok(Exit::Interrupted),
+                Some(_) = OptionFuture::from(signals.as_mut().map(ShutdownSignals::next)) => return Ok(Exit::Interrupted),
                 more = input.read() => if !more? {
                     break;
                 },
@@ -61,18 +67,23 @@ impl SentRows {
                 let is_large = input::size(&record) > LARGE_BYTES;
                 self.open.push((row, producer.send(record).await?));
                 if is_large {
-                    self.await_acks(verbose).await;
+                    self.await_acks(0, verbose).await;
                 }
             }
-            if self.open.len() >= DELIVERIES_MAX || verbose {
-                self.await_acks(verbose).await;
+            if verbose {
+                self.await_acks(0, verbose).await;
+            } else if self.open.len() >= DELIVERIES_MAX {
+                // The newer half keeps the connection busy meanwhile.
+                self.await_acks(DELIVERIES_MAX / 2, verbose).await;
             }
         }
         Ok(Exit::Done)
     }
 
-    async fn await_acks(&mut self, verbose: bool) {
-        for (row, delivery) in std::mem::take(&mut self.open) {
+    /// Waits for all acknowledgements except those of the newest `left` rows.
+    async fn await_acks(&mut self, left: usize, verbose: bool) {
+        let newest = self.open.split_off(self.open.len() - left);
+        for (row, delivery) in std::mem::replace(&mut self.open, newest) {
             let outcome = delivery.await;
             self.count(row, outcome.is_ok());
             match outcome {
