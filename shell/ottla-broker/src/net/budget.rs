@@ -35,7 +35,10 @@ pub(crate) struct Budget {
     reserved: Arc<Semaphore>,
     /// Number of connections that wait for memory.
     waiting: AtomicUsize,
+    /// Shared memory was returned. All quick requests hear of it.
     freed: Notify,
+    /// Slow requests hear of it one after another, because hundreds of them would be woken in vain after each quick request.
+    freed_for_slow: Notify,
     wait_began: Notify,
 }
 
@@ -48,6 +51,7 @@ impl Budget {
             reserved: Arc::new(Semaphore::new(reserved_bytes(limit) as usize)),
             waiting: AtomicUsize::new(0),
             freed: Notify::new(),
+            freed_for_slow: Notify::new(),
             wait_began: Notify::new(),
         })
     }
@@ -106,13 +110,13 @@ impl Budget {
     /// The use of the shared half up to which a request may take memory from it.
     #[inline]
     fn shared_limit(&self, request_bytes: usize, is_slow: bool) -> usize {
-        let eighths = match (is_slow, request_bytes > SMALL_BYTES_MAX) {
-            (false, false) => 4,
-            (false, true) => 3,
-            (true, false) => 2,
-            (true, true) => 1,
+        let sixteenths = match (is_slow, request_bytes > SMALL_BYTES_MAX) {
+            (false, false) => 8,
+            (false, true) => 7,
+            (true, false) => 6,
+            (true, true) => 5,
         };
-        self.limit / 8 * eighths
+        self.limit / 16 * sixteenths
     }
 
     #[inline]
@@ -129,6 +133,7 @@ impl Budget {
         self.shared_used.fetch_sub(bytes, Ordering::SeqCst);
         if self.is_short() {
             self.freed.notify_waiters();
+            self.freed_for_slow.notify_one();
         }
     }
 
@@ -277,15 +282,13 @@ impl Reservation {
         let _waiting = CountedWaiter::enter(&budget.waiting);
         budget.wait_began.notify_one();
         loop {
-            let mut freed = std::pin::pin!(budget.freed.notified());
-            // Slow requests only await their turn, because hundreds of them would be woken in vain after each quick request.
-            let wants_shared = !self.is_slow;
-            if wants_shared {
-                // Enabled before the attempt: otherwise a release in between would be missed.
-                freed.as_mut().enable();
-            }
+            let freed = if self.is_slow { &budget.freed_for_slow } else { &budget.freed };
+            let mut freed = std::pin::pin!(freed.notified());
+            // Enabled before the attempt: otherwise a release in between would be missed.
+            freed.as_mut().enable();
             if self.try_grow(bytes) {
-                return;
+                // There may be room for the next one too.
+                return budget.freed_for_slow.notify_one();
             }
             let final_bytes = self.request_bytes.max(bytes);
             let place = self.place.get_or_insert_with(|| {
@@ -302,7 +305,7 @@ impl Reservation {
                     self.leave_queue();
                     self.move_to(whole);
                 }
-                () = freed, if wants_shared => {}
+                () = freed => {}
             }
         }
     }

@@ -104,7 +104,7 @@ fn large_requests_that_fill_the_budget_and_stall_delay_no_small_one_and_are_clos
         let node = start(&place, 1).await;
         stall(&node, 40, 250_000, 60_000).await;
         node.env.sleep(Duration::from_millis(100)).await;
-        assert!(node.metric(REQUESTS).await > QUARTER * 0.7);
+        assert!(node.metric(REQUESTS).await > QUARTER * 0.8);
         let began = node.env.now();
         write(&node, "t", 0, 1000).await;
         assert!(node.env.now().since(began) < Duration::from_secs(1));

@@ -72,10 +72,10 @@ fn a_release_wakes_a_waiter() {
 /// Goal: not even the first step of a request takes a part that is kept for smaller or quicker ones.
 #[test]
 fn large_and_slow_requests_leave_memory_to_the_others() {
-    let budget = Budget::new(8 * MIB);
+    let budget = Budget::new(16 * MIB);
     let mut held = Vec::new();
     for (bytes, is_slow, expected_mib) in
-        [(MIB, true, 5), (MIB / 8, true, 6), (MIB, false, 7), (MIB / 8, false, 8)]
+        [(MIB, true, 13), (MIB / 8, true, 14), (MIB, false, 15), (MIB / 8, false, 16)]
     {
         loop {
             let mut next = request(&budget, bytes, is_slow);
@@ -88,6 +88,22 @@ fn large_and_slow_requests_leave_memory_to_the_others() {
         assert_eq!(budget.used(), expected_mib * MIB);
     }
     assert!(!budget.reserve().try_grow_to(1));
+}
+
+/// Goal: slow requests do not wait for a very large one that is before them in the queue, once the shared half has room.
+#[test]
+fn freed_shared_memory_goes_to_slow_requests_that_wait() {
+    let budget = Budget::new(16 * MIB);
+    let [mut reserved, mut queued] = [(); 2].map(|()| request(&budget, 6 * MIB, true));
+    assert!(ready(reserved.grow_to(MIB)) && !ready(queued.grow_to(MIB)));
+    let mut shared = request(&budget, 5 * MIB, true);
+    assert!(ready(shared.grow_to(5 * MIB)));
+    let mut modest = [(); 2].map(|()| request(&budget, MIB, true));
+    let mut waits = modest.each_mut().map(|one| Box::pin(one.grow_to(MIB)));
+    let mut cx = Context::from_waker(Waker::noop());
+    assert!(waits.iter_mut().all(|wait| wait.as_mut().poll(&mut cx).is_pending()));
+    drop(shared);
+    assert!(waits.iter_mut().all(|wait| wait.as_mut().poll(&mut cx).is_ready()));
 }
 
 #[test]
