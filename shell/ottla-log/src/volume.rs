@@ -166,9 +166,14 @@ impl<E: Env> Volume<E> {
 
     /// Makes the flusher write a checkpoint soon. The flusher rate-limits these, because each covers all partitions.
     pub(crate) fn request_checkpoint(&self) {
+        self.note_wanted_checkpoint();
+        self.wal.flush_wanted.notify_one();
+    }
+
+    /// Like [`Volume::request_checkpoint`], for the flusher's own loop. If that woke itself, it would spin until the checkpoint's turn.
+    pub(crate) fn note_wanted_checkpoint(&self) {
         self.awaits_checkpoint.store(true, Ordering::Release);
         self.cleaner.is_waiting.store(true, Ordering::Release);
-        self.wal.flush_wanted.notify_one();
     }
 
     /// Writes the list of missing offset ranges to the manifest if that is out of date. The flusher calls this about once a second.

@@ -123,6 +123,29 @@ fn deleted_records_leave_their_segment_although_records_follow_and_then_rests() 
     }
 }
 
+/// The simulator fails a task that spins.
+#[test]
+fn an_erasure_waits_for_the_turn_of_its_checkpoint_without_spinning() {
+    let sim = Sim::new(7);
+    let env = sim.node("n");
+    sim.block_on(async move {
+        let dir = open(&env, FlushMode::Wal);
+        fill(&env, &dir).await;
+        delete(&dir);
+        env.sleep(Duration::from_secs(55)).await;
+        // Each trim asks for a checkpoint, so the next one is never allowed at once.
+        for index in 0..100 {
+            let other = dir.create_partition(&id("other", 1, index), LogConfig::default()).unwrap();
+            append(&env, &dir, &other, b"deleted").await;
+            append(&env, &dir, &other, b"kept").await;
+            other.delete_records_before(1).unwrap();
+            env.sleep(Duration::from_millis(300)).await;
+            other.trim().unwrap();
+        }
+        assert_eq!(holders(&env), [""; 0].map(PathBuf::from));
+    });
+}
+
 #[test]
 fn a_clean_shutdown_completes_the_erasure() {
     let sim = Sim::new(7);

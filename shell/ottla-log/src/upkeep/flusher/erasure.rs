@@ -49,7 +49,7 @@ impl<E: Env> Flusher<E> {
                         self.erasure.due = None;
                         self.erasure.next_turn = due + INTERVAL_MIN;
                     }
-                    Ok(ErasureStep::Checkpoint) => self.volume.request_checkpoint(),
+                    Ok(ErasureStep::Checkpoint) => self.volume.note_wanted_checkpoint(),
                     Ok(ErasureStep::Spare) => {}
                     // The next turn of the loop repeats the step. The pass that follows ends the report of a transient error.
                     Err(error) => self.must_retry = or_halt(&self.volume, Err(error)).is_err(),
