@@ -35,7 +35,9 @@ pub(super) async fn load(
     let outcome = rows.failure.take().map_or(outcome, Err);
     let is_whole = matches!(outcome, Ok(Exit::Done));
     let exit = outcome.unwrap_or_else(exit::report);
-    if flags.input.table_format().is_some() || !rows.failed.is_empty() {
+    // If the input has had only one line, the error says all.
+    let has_failed_line = !rows.failed.is_empty() && rows.span != Some((1, 1));
+    if flags.input.table_format().is_some() || has_failed_line {
         output::eprint_line(&rows.account(flags.input.unit(), is_whole));
     }
     Ok(exit)
