@@ -55,6 +55,7 @@ fn a_line_that_the_cluster_rejects_is_named() {
     session.folder.file("t.jsonl", &[keyed, r#"{"value":"v"}"#, keyed].join("\n"));
     let (code, _, err) = run(&session, "ottla produce keyed -i jsonl < t.jsonl");
     assert!(code == 1 && err.contains("sent lines 1 to 3 (2 records), except line 2,"), "{err}");
+    assert!(err.ends_with("; no later one was sent\n"), "{err}");
 }
 
 #[test]

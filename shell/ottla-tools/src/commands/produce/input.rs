@@ -263,6 +263,11 @@ impl<'a> InputRecords<'a> {
         }
     }
 
+    /// The first and the last row or line of the record that was taken last.
+    pub(super) fn last_rows(&self) -> (u64, u64) {
+        (if self.table.is_some() { self.number } else { self.first_number }, self.number)
+    }
+
     /// The number of lines whose records were all taken.
     pub(super) fn finished_lines(&self) -> u64 {
         if self.document.is_open() { self.first_number - 1 } else { self.number }

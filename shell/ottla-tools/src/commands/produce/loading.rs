@@ -12,7 +12,8 @@ use crate::output;
 
 #[derive(Default)]
 struct SentRows {
-    open: Vec<(u64, Delivery)>,
+    /// Each record with its first and its last row. They differ for a JSON value of several lines.
+    open: Vec<((u64, u64), Delivery)>,
     /// The first and the last row that were given to the producer.
     span: Option<(u64, u64)>,
     acknowledged: u64,
@@ -65,9 +66,9 @@ impl SentRows {
                 && let Some(record) = input.next()
             {
                 let record = record?;
-                let row = input.finished_lines();
+                let rows = input.last_rows();
                 let is_large = input::size(&record) > LARGE_BYTES;
-                self.open.push((row, producer.send(record).await?));
+                self.open.push((rows, producer.send(record).await?));
                 if is_large {
                     self.await_acks(0, verbose).await;
                 }
@@ -85,9 +86,9 @@ impl SentRows {
     /// Waits for all acknowledgements except those of the newest `left` rows.
     async fn await_acks(&mut self, left: usize, verbose: bool) {
         let newest = self.open.split_off(self.open.len() - left);
-        for (row, delivery) in std::mem::replace(&mut self.open, newest) {
+        for (rows, delivery) in std::mem::replace(&mut self.open, newest) {
             let outcome = delivery.await;
-            self.count(row, outcome.is_ok());
+            self.count(rows, outcome.is_ok());
             match outcome {
                 Ok(delivered) if verbose => print_offset(&delivered),
                 Ok(_) => {}
@@ -96,13 +97,13 @@ impl SentRows {
         }
     }
 
-    fn count(&mut self, row: u64, is_acknowledged: bool) {
+    fn count(&mut self, (from, to): (u64, u64), is_acknowledged: bool) {
         let before = self.span.map(|(_, last)| last);
-        self.span = Some((self.span.map_or(row, |(first, _)| first), row));
+        self.span = Some((self.span.map_or(from, |(first, _)| first), to));
         match self.failed.last_mut() {
             _ if is_acknowledged => self.acknowledged += 1,
-            Some((_, last)) if Some(*last) == before => *last = row,
-            _ => self.failed.push((row, row)),
+            Some((_, last)) if Some(*last) == before => *last = to,
+            _ => self.failed.push((from, to)),
         }
     }
 
@@ -130,7 +131,7 @@ impl SentRows {
                 )
             }
             Some(span) => format!(
-                "sent {} ({records}), except {}, which the cluster has not acknowledged",
+                "sent {} ({records}), except {}, which the cluster has not acknowledged; no later one was sent",
                 run(span),
                 failed.join(", ")
             ),
