@@ -126,13 +126,28 @@ fn deleted_records_leave_their_segment_although_records_follow_and_then_rests() 
 /// The simulator fails a task that spins.
 #[test]
 fn an_erasure_waits_for_the_turn_of_its_checkpoint_without_spinning() {
+    for pause_ms in [59_000, 59_300, 59_600, 59_900] {
+        erase_beside_trims(Duration::from_millis(pause_ms));
+    }
+}
+
+/// The trims begin after `pause`, which decides where between two of their checkpoints the erasure is due.
+fn erase_beside_trims(pause: Duration) {
     let sim = Sim::new(7);
     let env = sim.node("n");
     sim.block_on(async move {
-        let dir = open(&env, FlushMode::Wal);
-        fill(&env, &dir).await;
+        // The appends below must not fill a file, because the log would then overwrite the marker by itself.
+        let options = DataDirOptions {
+            wal_file_bytes: 4 << 20,
+            wal_cap_bytes: 32 << 20,
+            flush_age_ms: 10_000,
+            ..small(Path::new("/data"))
+        };
+        let (dir, _) = DataDir::open(env.clone(), options).unwrap();
+        let log = dir.create_partition(&id("people", 1, 0), LogConfig::default()).unwrap();
+        append(&env, &dir, &log, MARKER).await;
         delete(&dir);
-        env.sleep(Duration::from_secs(55)).await;
+        env.sleep(pause).await;
         // Each trim asks for a checkpoint, so the next one is never allowed at once.
         for index in 0..100 {
             let other = dir.create_partition(&id("other", 1, index), LogConfig::default()).unwrap();
