@@ -1,14 +1,14 @@
 //! The *tail*: the newest batches of one partition, which are still in memory, in staging buffers or in the buffers of their
 //! requests. It has all batches that are not in segments yet, and flushed ones for as long as their buffer exists.
 //!
-//! Batches are in offset order and do not overlap. The tail holds one reference to each buffer, not one for each batch. Readers get
-//! their own references, or a copy of small batches.
+//! Batches are in offset order and do not overlap. The tail never copies a batch. It holds one reference to each buffer, not one
+//! for each batch; readers get their own references.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ottla_env::buffer::SharedBuffer;
 use ottla_protocol::records::BatchHeader;
 
@@ -50,12 +50,9 @@ impl TailBytes {
 pub(crate) enum ChunkBounds {
     /// Each chunk is a whole batch. That may take a copy.
     WholeBatches,
-    /// A batch may span chunks, and a chunk may have many batches, because they go straight to a socket.
+    /// A batch may span chunks, because they go straight to a socket.
     Any,
 }
-
-/// Smaller batches go to a socket as one copy of adjacent ones, because a reference to each would cost more than its bytes.
-const GATHER_BYTES_MAX: usize = 2 << 10;
 
 /// The place of a batch in memory. `buffer` is the number of its staging buffer, or 0 for other memory. `memory` is a reference to
 /// that buffer, or `None` if the tail already holds one.
@@ -177,7 +174,7 @@ impl Tail {
     }
 
     /// The batch that holds `offset`, and all later ones.
-    pub(crate) fn from(&self, offset: i64) -> impl Iterator<Item = TailBatch<'_>> + Clone {
+    pub(crate) fn from(&self, offset: i64) -> impl Iterator<Item = TailBatch<'_>> {
         // Most callers want all batches or the newest ones, so check the first batch before a search.
         let first = match self.batches.front() {
             Some(front) if front.last_offset >= offset => 0,
@@ -204,33 +201,15 @@ impl Tail {
         min_one_batch: bool,
         bounds: ChunkBounds,
     ) -> Slices {
-        let is_gathered =
-            |batch: &TailBatch<'_>| bounds == ChunkBounds::Any && batch.len() < GATHER_BYTES_MAX;
         let mut slices = Slices::empty(from);
-        let mut count = 0;
-        let mut gathered_bytes = 0;
-        let batches = self.from(from);
-        for batch in batches.clone() {
-            let fits = slices.bytes + batch.len() <= max_bytes || (min_one_batch && count == 0);
+        for batch in self.from(from) {
+            let fits = slices.bytes + batch.len() <= max_bytes
+                || (min_one_batch && slices.chunks.is_empty());
             if !fits || batch.last_offset >= upper {
                 break;
             }
             slices.bytes += batch.len();
             slices.next_offset = batch.last_offset + 1;
-            count += 1;
-            gathered_bytes += if is_gathered(&batch) { batch.len() } else { 0 };
-        }
-        let mut gathered = BytesMut::with_capacity(gathered_bytes);
-        for batch in batches.take(count) {
-            if is_gathered(&batch) {
-                for part in batch.memory.slices(batch.range()) {
-                    gathered.extend_from_slice(part);
-                }
-                continue;
-            }
-            if !gathered.is_empty() {
-                slices.chunks.push(gathered.split().freeze());
-            }
             match batch.memory {
                 TailBytes::Retained(records) if bounds == ChunkBounds::Any => {
                     let parts = records.share_slices(batch.range());
@@ -238,9 +217,6 @@ impl Tail {
                 }
                 _ => slices.chunks.push(batch.share()),
             }
-        }
-        if !gathered.is_empty() {
-            slices.chunks.push(gathered.freeze());
         }
         slices
     }
@@ -270,57 +246,6 @@ impl Tail {
             if held.batches == 0 {
                 self.held.pop_back();
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use ottla_protocol::records::BatchHeader;
-
-    use super::{BatchLocation, ChunkBounds, Tail};
-
-    #[test]
-    fn adjacent_small_batches_go_to_a_socket_as_one_chunk() {
-        let sizes = [100, 200, 5_000, 300, 400, 500];
-        let mut tail = Tail::new();
-        let mut all = Vec::new();
-        for (offset, size) in (0_u8..).zip(sizes) {
-            let bytes = vec![offset; size];
-            all.extend_from_slice(&bytes);
-            tail.push(&header(offset.into()), BatchLocation::replayed(Bytes::from(bytes)));
-        }
-        // Each row: (offset to end below, most bytes, bounds), then the sizes of the chunks.
-        let table = [
-            ((6, 10_000, ChunkBounds::Any), vec![300, 5_000, 1_200]),
-            ((5, 10_000, ChunkBounds::Any), vec![300, 5_000, 700]),
-            ((6, 5_299, ChunkBounds::Any), vec![300]),
-            ((6, 1, ChunkBounds::Any), vec![100]),
-            ((6, 10_000, ChunkBounds::WholeBatches), sizes.to_vec()),
-        ];
-        for ((upper, max_bytes, bounds), expected) in table {
-            let slices = tail.read(0, upper, max_bytes, true, bounds);
-            assert_eq!(slices.chunks.iter().map(Bytes::len).collect::<Vec<_>>(), expected);
-            assert_eq!(slices.chunks.concat(), all[..slices.bytes]);
-        }
-    }
-
-    fn header(base_offset: i64) -> BatchHeader {
-        BatchHeader {
-            base_offset,
-            batch_length: 0,
-            partition_leader_epoch: 0,
-            magic: 2,
-            crc: 0,
-            attributes: 0,
-            last_offset_delta: 0,
-            base_timestamp: 0,
-            max_timestamp: 0,
-            producer_id: -1,
-            producer_epoch: -1,
-            base_sequence: -1,
-            records_count: 1,
         }
     }
 }
