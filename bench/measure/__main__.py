@@ -44,7 +44,7 @@ def parse() -> argparse.Namespace:
                                            "expression; without --cells, no other cell runs")
     add("--variants", help=f"only these of: {'; '.join(f'{letter} {name}' for letter, name in NAMES.items())}")
     add("--quick", dest="scale", action="store_const", const=0.05, default=1, help="one round with a twentieth of the load, as a test")
-    add("--minutes", type=float, default=200, help="end within this time; the less important cells are left out first")
+    add("--minutes", type=float, default=240, help="end within this time; the less important cells are left out first")
     add("--ottla", type=path, default=ROOT / "target/release/ottla", help="the binary")
     add("--earlier", type=path, help="the binary of an earlier release, which runs in turn with --ottla; its figures are never published")
     add("--generator", type=path, default=ROOT / "target/release/ottla-bench", help="the lean client")

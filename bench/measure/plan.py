@@ -53,8 +53,8 @@ class Step(NamedTuple):
 
     @property
     def total_s(self) -> float:
-        """A warm-up of Kafka usually takes three rounds."""
-        return self.seconds * (len(self.variants) + (0 if self.counts else 2 * self.variants.count("K")))
+        """A warm-up of Kafka usually takes four rounds."""
+        return self.seconds * (len(self.variants) + (0 if self.counts else 3 * self.variants.count("K")))
 
     @property
     def choice(self) -> str:

@@ -10,9 +10,10 @@ from typing import Any, Literal, NamedTuple
 STALL_MS = 50
 # In these cells a node does nothing but acknowledge a few records, so their own p99 is a probe too.
 QUIET_CELLS = ("latency",)
-# A JVM is warm when a round saves less than this share of the CPU of the round before it.
+# A JVM is warm when neither of its last two rounds has saved this share of the CPU of the best round before them. One round would not
+# suffice, because the compiler's own work or a busy host can hide a gain.
 WARM_SAVING = 0.1
-WARM_UP_ROUNDS_MAX = 6
+WARM_UP_ROUNDS_MAX = 8
 # A single round shows no spread, so it decides only a difference of at least this factor.
 SINGLE_ROUND_FACTOR = 2
 
@@ -93,7 +94,7 @@ def worst_losses(comparisons: Iterable[Comparison], count: int) -> list[str]:
 
 def is_warm(costs: Sequence[float]) -> bool:
     """`costs` has the CPU for the same work in each round so far."""
-    return len(costs) >= 2 and costs[-1] > (1 - WARM_SAVING) * costs[-2]
+    return len(costs) >= 3 and min(costs[-2:]) > (1 - WARM_SAVING) * min(costs[:-2])
 
 
 def needs_warm_up(costs: Sequence[float]) -> bool:

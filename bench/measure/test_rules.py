@@ -63,8 +63,9 @@ class Verdicts(unittest.TestCase):
 
 
 class WarmUp(unittest.TestCase):
-    def test_it_ends_with_a_round_that_saves_under_a_tenth(self) -> None:
-        for costs, goes_on in ([], True), ([100], True), ([100, 89], True), ([100, 91], False), ([100, 50, 60], False):
+    def test_it_ends_with_two_rounds_that_save_under_a_tenth(self) -> None:
+        for costs, goes_on in (([], True), ([100, 91], True), ([100, 110, 89], True), ([100, 95, 91], False), ([100, 50, 60], True),
+                               ([100, 50, 60, 46], False)):
             self.assertEqual(rules.needs_warm_up(costs), goes_on, costs)
 
     def test_it_ends_at_its_bound_without_being_warm(self) -> None:
