@@ -24,7 +24,7 @@ pub enum DelegationCommand {
     List(ListTokens),
     /// Keep a token valid: for --period, or for as long as the cluster allows.
     Renew(MoveExpiry),
-    /// End a token: after --period, or at once. Open sessions last until their own end.
+    /// End a token: after --period, or at once. Its open connections are closed.
     #[command(alias = "rm")]
     Expire(MoveExpiry),
 }
