@@ -73,15 +73,20 @@ def at_capacity(results: Results) -> Iterator[str]:
     """Twice Kafka's rate on one processor, and half of its CPU on two. A load with a limit needs only 0.8 of the limit's rate."""
     of = results.median
     for table, key, relation, goal in ("one_processor", "per_s", ">=", 2), ("two_processors", "cpu_us", "<=", 0.5):
-        ratios = []
-        for load in capacity.LOADS:
-            cell = capacity.cell(table, load)
-            ratios.append(of(f"{cell}.{key}") / of(f"{cell}.{key}", "K"))
-            beside_kafka = list(verdict(f"{cell}.{key} / Kafka's", ratios[-1], relation, goal))
+        ratios = capacity_ratios(results, table, key)
+        for cell, ratio in ratios.items():
+            beside_kafka = list(verdict(f"{cell}.{key} / Kafka's", ratio, relation, goal))
             beside_limit = list(verdict(f"{cell}.per_s / the limit's", of(f"{cell}.per_s") / of(f"{cell}.per_s", "L"), ">=", 0.8))
-            yield from beside_kafka if RELATIONS[relation](ratios[-1], goal) else beside_limit or beside_kafka
-        if not any(map(math.isnan, ratios)):
-            yield from verdict(f"{table}, the median of {key} / Kafka's", statistics.median(ratios), relation, goal)
+            yield from beside_kafka if RELATIONS[relation](ratio, goal) else beside_limit or beside_kafka
+        if len(ratios) == len(capacity.LOADS):
+            yield from verdict(f"{table}, the median of {key} / Kafka's", statistics.median(ratios.values()), relation, goal)
+
+
+def capacity_ratios(results: Results, table: str, key: str) -> dict[str, float]:
+    """Ottla's median divided by Kafka's, for each cell of this table that has both."""
+    cells = (capacity.cell(table, load) for load in capacity.LOADS)
+    ratios = {cell: results.median(f"{cell}.{key}") / results.median(f"{cell}.{key}", "K") for cell in cells}
+    return {cell: ratio for cell, ratio in ratios.items() if not math.isnan(ratio)}
 
 
 def verdict(what: str, value: float, relation: str, goal: float) -> Iterator[str]:

@@ -4,11 +4,13 @@ from __future__ import annotations
 import collections
 import math
 import re
+import statistics
 import sys
 import textwrap
 from collections.abc import Iterable, Mapping
 
 import followers
+import goals
 import rules
 import svg
 from results import Results, figure_text, number, ratio_text
@@ -38,12 +40,13 @@ FOLLOWER_TITLE = "Wait for an acknowledgement while a follower is frozen (less i
 
 def publish(results: Results, raw_data: str) -> None:
     files = {PAGE.with_name("run.json"): raw_data}
-    figures = {"summary": f"{headlines(results, 'KOFN')}\n\n{tally(results)}", "about": about(results), **tables(results)}
+    figures = {"summary": paragraphs(capacity_summary(results), headlines(results, "KOFN"), tally(results)), "about": about(results), **tables(results)}
     for name, (title, picture) in plots(results).items():
         figures[f"plot_{name}"] = f"![{title}]({name}.svg)" if picture else ""
         if picture:
             files[PAGE.with_name(f"{name}.svg")] = picture
-    for page, places in (PAGE, figures), (SIZING, sizing(results)), (ROOT / "README.md", {"headlines": headlines(results, "KON")}):
+    readme = {"headlines": paragraphs(capacity_summary(results), headlines(results, "KON"))}
+    for page, places in (PAGE, figures), (SIZING, sizing(results)), (ROOT / "README.md", readme):
         text = page.read_text()
         for name, content in places.items():
             found = re.search(f"<!-- figures: {name} -->\n(.*?)<!-- end -->", text, re.DOTALL)
@@ -98,6 +101,22 @@ def headlines(results: Results, variants: str) -> str:
     others = [name for name in HEADLINES if name not in losses and has_result(results, "KOFN", name)][:HEADLINE_ROWS - len(losses)]
     rows = {**{labels[name]: name for name in others}, **{f"**among the worst:** {labels[name]}": name for name in losses}}
     return figure_table(results, variants, rows, with_range=False)
+
+
+def capacity_summary(results: Results) -> str:
+    """Counts the ratios of the medians, also those that the tables call level."""
+    lines = []
+    if rates := goals.capacity_ratios(results, "one_processor", "per_s").values():
+        lines.append(f"- On one processor, the median of {len(rates)} loads has **{number(statistics.median(rates))} times Kafka's rate**. "
+                     f"{sum(rate >= 2 for rate in rates)} have twice its rate or more, and {sum(rate < 1 for rate in rates)} have less than Kafka.")
+    if costs := goals.capacity_ratios(results, "two_processors", "cpu_us").values():
+        lines.append(f"- On two processors, the median of {len(costs)} loads takes **{number(statistics.median(costs))} of Kafka's CPU**. "
+                     f"{sum(cost <= 0.5 for cost in costs)} take half or less, and {sum(cost > 1 for cost in costs)} take more than Kafka.")
+    return "\n".join(lines)
+
+
+def paragraphs(*texts: str) -> str:
+    return "\n\n".join(filter(None, texts))
 
 
 def tally(results: Results) -> str:
