@@ -59,9 +59,11 @@ def fail(clients: Clients, cluster: Cluster, names: tuple[str, ...], hit: Callab
         witness = stack.enter_context(cluster.nodes[leader % len(cluster.nodes)].connect())
         failed = time.monotonic()
         hit(leader)
+        # On a busy machine a cut takes a while, and the old leader still acknowledges records meanwhile.
+        silent = time.monotonic()
         is_led = wait(lambda: admin.partitions(witness, topic)[partition].leader not in (leader, -1), GAP_LIMIT_S)
         found: Figures = {"leader_s": time.monotonic() - failed, "leader_s_is_cut": not is_led}
-        wait(lambda: all(is_back(ticker, failed) for ticker in tickers.values()), failed + GAP_LIMIT_S - time.monotonic())
+        wait(lambda: all(is_back(ticker, silent) for ticker in tickers.values()), failed + GAP_LIMIT_S - time.monotonic())
         time.sleep(1.5)
         for client, ticker in tickers.items():
             times = [at for at, _ in ticker.acknowledged]
@@ -70,8 +72,8 @@ def fail(clients: Clients, cluster: Cluster, names: tuple[str, ...], hit: Callab
     return found
 
 
-def is_back(ticker: Ticker, failed: float) -> bool:
-    return ticker.has_record_since(0) and ticker.acknowledged[-1][0] > failed + ANSWERED_S
+def is_back(ticker: Ticker, silent: float) -> bool:
+    return ticker.has_record_since(0) and ticker.acknowledged[-1][0] > silent + ANSWERED_S
 
 
 def steady(clients: Clients, cluster: Cluster) -> Figures:
