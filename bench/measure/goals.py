@@ -74,7 +74,10 @@ def at_capacity(results: Results) -> Iterator[str]:
     of = results.median
     for table, key, relation, goal in ("one_processor", "per_s", ">=", 2), ("two_processors", "cpu_us", "<=", 0.5):
         ratios = capacity_ratios(results, table, key)
-        for cell, ratio in ratios.items():
+        for load in capacity.LOADS:
+            cell = capacity.cell(table, load)
+            # A run without Kafka is still judged by the limit.
+            ratio = ratios.get(cell, math.nan)
             beside_kafka = list(verdict(f"{cell}.{key} / Kafka's", ratio, relation, goal))
             beside_limit = list(verdict(f"{cell}.per_s / the limit's", of(f"{cell}.per_s") / of(f"{cell}.per_s", "L"), ">=", 0.8))
             yield from beside_kafka if RELATIONS[relation](ratio, goal) else beside_limit or beside_kafka
